@@ -31,6 +31,7 @@ mod logins;
 mod members;
 mod memory;
 mod metadata_dir;
+mod mirror;
 mod monitoring;
 mod observer;
 mod page;

@@ -3,7 +3,7 @@
 use crate::support::client::{Client, produce_request};
 use crate::support::cluster::Cluster;
 use crate::support::combined::eventually;
-use crate::support::log::{FIRST_TIMESTAMP, batch, content, numbered, read_all, read_committed};
+use crate::support::log::{FIRST_TIMESTAMP, batch, content, numbered, read_all, read_committed, records_of};
 use crate::support::transactional::Producer;
 use crate::support::users::AUTHORIZER;
 use crate::support::{Broker, Start, TestFolder, tool};
@@ -176,6 +176,34 @@ fn holes_and_damage_are_errors_with_a_way_to_go_on() {
 }
 
 #[test]
+fn gaps_of_compaction_are_restored_in_all_partitions() {
+    for layout in [Layout::default(), Layout::LocalTieredStorage] {
+        let mut tier = Tier::new(layout);
+        let (_folder, broker, mut client) = single(&[]);
+        for partition in 0..10 {
+            tier.partition = partition;
+            tier.add(&[plain(0, 10), plain(5, 10)]);
+            tier.add(&[plain(9, 10), plain(20, 10)]);
+        }
+        tier.restore(&broker, "", 1, "use --compacted");
+        tier.restore(&broker, "--compacted --offsets 0:-14", 0, DONE);
+        for _ in 0..2 {
+            tier.restore(&broker, "--compacted", 0, DONE);
+        }
+        for partition in 0..10 {
+            let batches = read_all(&mut client, "t", partition).unwrap().batches;
+            let records = batches
+                .iter()
+                .flat_map(|batch| records_of(batch.base_offset, &batch.content));
+            assert_eq!(
+                Vec::from_iter(records.map(|record| record.0)),
+                [0, 1, 5, 6, 9, 10, 20, 21]
+            );
+        }
+    }
+}
+
+#[test]
 fn the_source_must_be_clear_and_the_target_safe() {
     let mut tier = Tier::new(Layout::default());
     let (_folder, broker, mut client) = single(&[]);
@@ -282,11 +310,12 @@ fn plain(base_offset: i64, size: usize) -> Bytes {
     )
 }
 
-/// A store with segments of the partition `t-0`.
+/// A store with segments of the topic `t`.
 struct Tier {
     folder: TestFolder,
     layout: Layout,
     topic_id: Uuid,
+    partition: i32,
 }
 
 impl Tier {
@@ -295,6 +324,7 @@ impl Tier {
             folder: TestFolder::make(),
             layout,
             topic_id: Uuid([7; 16]),
+            partition: 0,
         }
     }
 
@@ -312,7 +342,7 @@ impl Tier {
         let segment = RemoteSegment {
             topic: "t".into(),
             topic_id: self.topic_id,
-            partition: 0,
+            partition: self.partition,
             id: Uuid::ONE,
             start,
             end,

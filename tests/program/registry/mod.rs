@@ -2,6 +2,7 @@
 //! `compat/tests/test_schema_registry.py` runs Confluent's serializers.
 
 mod cluster;
+mod mirror;
 mod recorded;
 mod records;
 mod security;

@@ -1,0 +1,557 @@
+//! `ottla mirror` between two brokers. `compat/tests/test_mirror.py` has Apache Kafka as the source, and real clients.
+
+use crate::support::client::Client;
+use crate::support::cluster::Cluster;
+use crate::support::combined::eventually;
+use crate::support::log::{FIRST_TIMESTAMP, batch, read_all, read_committed, records_of};
+use crate::support::transactional::Producer;
+use crate::support::users::AUTHORIZER;
+use crate::support::{Broker, Start, TestFolder, tool};
+use ottla_records::compress::Compression;
+use ottla_records::{BatchBuilder, BatchSpec};
+use ottla_types::ErrorCode;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::PathBuf;
+use std::process::Child;
+
+const FOREVER: (&str, &str) = ("retention.ms", "-1");
+/// Each batch gets its own segment, and is compacted at once.
+const COMPACTED: [(&str, &str); 4] = [
+    ("cleanup.policy", "compact"),
+    ("internal.segment.bytes", "150"),
+    ("min.cleanable.dirty.ratio", "0"),
+    ("delete.retention.ms", "0"),
+];
+
+#[test]
+fn a_mirror_follows_topics_partitions_configs_and_log_starts() {
+    let (mut old, mut new) = (Node::start(&[("log.retention.hours", "-1")]), Node::start(&[]));
+    old.create(
+        "t",
+        &[
+            ("segment.ms", "7000000"),
+            ("leader.replication.throttled.replicas", "*"),
+        ],
+    );
+    old.create("expired", &[]);
+    for topic in ["t", "t", "t", "expired"] {
+        old.client
+            .produce(topic, 0, batch("k", 2, 10, BatchSpec::default()))
+            .unwrap();
+    }
+    old.delete_before("t", 3);
+    old.delete_before("expired", 2);
+    ends_with(
+        &old,
+        &new,
+        "check",
+        0,
+        "not copied: leader.replication.throttled.replicas=*",
+    );
+    assert!(new.client.metadata().unwrap().topics.is_empty());
+
+    let mirror = Mirror::start(&old, new.broker.port, "");
+    until_same(&mut old, &mut new, "t", 0);
+    until_same(&mut old, &mut new, "expired", 0);
+    assert_eq!(new.config("t", "retention.ms").unwrap(), "-1");
+    assert_eq!(new.config("t", "segment.ms").unwrap(), "7000000");
+
+    old.ask("topics --alter --topic t --partitions 2");
+    old.ask("configs --alter --topic t --delete-config segment.ms --add-config flush.ms=5");
+    old.create("later", &[]);
+    for (topic, partition) in [("t", 1), ("t", 0), ("later", 0), ("expired", 0)] {
+        eventually(|| {
+            (old.client
+                .produce(topic, partition, record("k", Some("v")))
+                .unwrap()
+                .error_code
+                == 0)
+                .then_some(())
+        });
+        until_same(&mut old, &mut new, topic, partition);
+    }
+    old.delete_before("t", 7);
+    until_same(&mut old, &mut new, "t", 0);
+    eventually(|| new.config("t", "flush.ms").filter(|value| value == "5"));
+    assert_eq!(new.config("t", "segment.ms").unwrap(), "604800000");
+    mirror.until_metric("ottla_mirror_lag_offsets{topic=\"t\",partition=\"1\"} 0");
+    ends_with(&old, &new, "verify", 0, "All 4 partition(s) are equal");
+}
+
+#[test]
+fn only_its_mirror_writes_a_topic_until_the_promotion_and_never_after_it() {
+    let (mut old, mut new) = (Node::start(&[]), Node::start(&[]));
+    old.create("t", &[FOREVER]);
+    old.write("t", "first");
+    let mut forgotten = Mirror::start(&old, new.broker.port, "");
+    until_same(&mut old, &mut new, "t", 0);
+
+    let refused = new.client.produce("t", 0, record("early", Some("v"))).unwrap();
+    assert_eq!(refused.error_code, ErrorCode::PolicyViolation.code());
+    assert!(refused.error_message.unwrap().contains("ottla mirror promote"));
+    assert_eq!(
+        new.client.delete_records("t", 0, 1).unwrap(),
+        Err(ErrorCode::PolicyViolation.code())
+    );
+    // The marker of its abort must not take an offset.
+    let mut early = Producer::begin(&mut new.client, "early");
+    assert_eq!(
+        early.send(&mut new.client, 12, "t", 0).0,
+        ErrorCode::PolicyViolation.code()
+    );
+    assert_eq!(early.end(&mut new.client, 5, false), 0);
+    eventually(|| new.ask("transactions list").contains("CompleteAbort").then_some(()));
+
+    forgotten.signal(rustix::process::Signal::STOP);
+    old.write("t", "last");
+    ends_with(&old, &new, "status", 0, "The total lag is 1.");
+    ends_with(&old, &new, "promote", 0, "Promoted t.");
+    old.write("t", "too late");
+    forgotten.signal(rustix::process::Signal::CONT);
+    assert!(forgotten.child.wait().unwrap().success());
+    new.write("t", "new");
+    assert_eq!(
+        read_committed(&mut new.client, "t", 0).unwrap(),
+        ["first", "last", "new"]
+    );
+    ends_with(&old, &new, "run", 0, "nothing more to copy");
+    ends_with(&old, &new, "promote", 0, "nothing to promote");
+}
+
+#[test]
+fn a_promotion_waits_for_open_transactions_and_a_forced_one_aborts_them() {
+    let (mut old, mut new) = (Node::start(&[]), Node::start(&[]));
+    let mut producers = ["t", "u"].map(|topic| {
+        old.create(topic, &[FOREVER]);
+        let mut producer = Producer::begin(&mut old.client, topic);
+        assert_eq!(producer.send(&mut old.client, 12, topic, 0), (0, 0));
+        old.write(topic, "plain");
+        producer
+    });
+    let _mirror = Mirror::start(&old, new.broker.port, "--topics u");
+    let mut promotion = Mirror::spawn(&old, new.broker.port, "promote --topics t");
+    promotion.until_printed("t-0 has an open transaction from offset 0 on");
+    assert_eq!(producers[0].end(&mut old.client, 5, true), 0);
+    assert!(promotion.child.wait().unwrap().success());
+    assert_eq!(read_committed(&mut new.client, "t", 0).unwrap(), ["r", "plain"]);
+
+    eventually(|| read_all(&mut new.client, "u", 0).ok().filter(|read| read.end == 2));
+    old.broker.kill();
+    let forced = tool::run(&format!(
+        "mirror promote --force --bootstrap-server 127.0.0.1:{}",
+        new.broker.port
+    ));
+    assert!(
+        forced.errors.contains("u-0: aborting the transaction") && forced.code == Some(0),
+        "{forced:?}"
+    );
+    new.write("u", "new");
+    assert_eq!(read_committed(&mut new.client, "u", 0).unwrap(), ["plain", "new"]);
+}
+
+#[test]
+fn offsets_of_groups_are_copied_and_never_lowered() {
+    let (mut old, mut new) = (Node::start(&[]), Node::start(&[]));
+    old.create("t", &[FOREVER]);
+    (0..5).for_each(|_| old.write("t", "k"));
+    let commit = |node: &Node, group: &str, offset: i64| {
+        node.ask(&format!(
+            "consumer-groups --reset-offsets --execute --topic t --group {group} --to-offset {offset}"
+        ))
+    };
+    for group in ["shop", "ran-here", "other"] {
+        commit(&old, group, 2);
+    }
+    let mirror = Mirror::start(&old, new.broker.port, "--groups shop|ran-here");
+    let offset_of = |node: &Node, group: &str| {
+        let described = tool::run(&format!(
+            "consumer-groups --describe --group {group} --bootstrap-server 127.0.0.1:{}",
+            node.broker.port
+        ));
+        let line = described.output.lines().find(|line| line.starts_with(group))?;
+        line.split_whitespace().nth(3)?.parse::<i64>().ok()
+    };
+    eventually(|| offset_of(&new, "ran-here").filter(|offset| *offset == 2));
+    commit(&new, "ran-here", 4);
+    commit(&old, "shop", 3);
+    mirror.until_printed("The group ran-here has a higher offset for t-0");
+    eventually(|| offset_of(&new, "shop").filter(|offset| *offset == 3));
+    ends_with(
+        &old,
+        &new,
+        "status --output json",
+        0,
+        r#"{"group":"shop","state":"ready"}"#,
+    );
+    assert_eq!(
+        ["ran-here", "other"].map(|group| offset_of(&new, group)),
+        [Some(4), None]
+    );
+    assert_eq!(new.client.offset_for("t", 0, -1).unwrap(), (0, 5));
+}
+
+#[test]
+fn a_partition_that_cannot_go_on_stops_with_its_reason_and_the_others_go_on() {
+    let (mut old, mut new) = (Node::start(&[]), Node::start(&[]));
+    let topics = ["fine", "deleted", "recreated", "expired", "shorter", "rewritten"];
+    for topic in topics {
+        old.create(topic, &[FOREVER]);
+        old.write(topic, "first");
+    }
+    let backup = TestFolder::make();
+    let mut old = old.restarted(|data| copy_folder(data, backup.path()));
+    let mirror = Mirror::start(&old, new.broker.port, "");
+    for topic in topics {
+        if ["shorter", "rewritten"].contains(&topic) {
+            old.write(topic, "lost");
+        }
+        until_same(&mut old, &mut new, topic, 0);
+    }
+    drop(mirror);
+
+    let mut old = old.restarted(|data| {
+        std::fs::remove_dir_all(data).unwrap();
+        copy_folder(backup.path(), data);
+    });
+    for topic in ["deleted", "recreated"] {
+        assert_eq!(old.client.delete_topic(topic).unwrap(), 0);
+    }
+    old.create("recreated", &[FOREVER]);
+    for topic in ["fine", "recreated", "expired", "rewritten"].repeat(2) {
+        old.write(topic, "other");
+    }
+    old.delete_before("expired", 2);
+    let mirror = Mirror::start(&old, new.broker.port, "");
+    for message in [
+        "deleted has stopped: The source has deleted the topic, or hides it",
+        "recreated has stopped: The source has deleted the topic, and created it again",
+        "expired-0 has stopped: The source has deleted the offsets 1-1 before they were copied",
+        "shorter-0 has stopped: The source ends at offset 1, but the copy at 2",
+        "rewritten-0 has stopped: The source has another record at offset 1",
+    ] {
+        mirror.until_printed(message);
+    }
+    until_same(&mut old, &mut new, "fine", 0);
+    mirror.until_metric("ottla_mirror_stopped{topic=\"shorter\",partition=\"0\"} 1");
+    ends_with(&old, &new, "status --topics expired", 1, "has deleted the offsets 1-1");
+    ends_with(&old, &new, "verify --topics rewritten", 1, "another record at offset 1");
+    ends_with(
+        &old,
+        &new,
+        "promote --topics fine|rewritten",
+        1,
+        "Nothing was promoted. rewritten-0 has stopped",
+    );
+    assert_eq!(read_committed(&mut new.client, "deleted", 0).unwrap(), ["first"]);
+    assert_eq!(
+        read_committed(&mut new.client, "rewritten", 0).unwrap(),
+        ["first", "lost"]
+    );
+
+    assert_eq!(new.client.delete_topic("rewritten").unwrap(), 0);
+    until_same(&mut old, &mut new, "rewritten", 0);
+}
+
+#[test]
+fn old_gaps_are_passed_unless_a_tombstone_was_missed() {
+    let (mut old, mut new) = (Node::start(&[("log.cleaner.backoff.ms", "20")]), Node::start(&[]));
+    for topic in ["replaced", "deleted"] {
+        old.create(topic, &COMPACTED);
+        ["a", "b"].iter().for_each(|key| old.write(topic, key));
+    }
+    let mirror = Mirror::start(&old, new.broker.port, "");
+    ["replaced", "deleted"]
+        .iter()
+        .for_each(|topic| until_same(&mut old, &mut new, topic, 0));
+    drop(mirror);
+
+    for (topic, value) in [("replaced", Some("new")), ("deleted", None)] {
+        old.write(topic, "gap");
+        assert_eq!(old.client.produce(topic, 0, record("a", value)).unwrap().error_code, 0);
+        eventually(|| {
+            old.write(topic, "gap");
+            let offsets = offsets(&mut old.client, topic)?;
+            (!offsets.contains(&0) && !offsets.contains(&2) && offsets.contains(&3) == value.is_some()).then_some(())
+        });
+    }
+    let mirror = Mirror::start(&old, new.broker.port, "");
+    mirror.until_printed("deleted-0 has stopped: Only the target has the record at offset 0");
+    let end = old.client.offset_for("replaced", 0, -1).unwrap();
+    eventually(|| (new.client.offset_for("replaced", 0, -1).unwrap() == end).then_some(()));
+    ends_with(&old, &new, "verify --topics replaced", 0, "are equal");
+}
+
+#[test]
+fn gaps_reach_all_replicas_and_survive_a_change_of_the_leader() {
+    let mut old = Node::start(&[("log.cleaner.backoff.ms", "20")]);
+    let mut cluster = Cluster::start(&[("log.cleaner.enable", "false")]);
+    old.create("t", &[&COMPACTED[..3], &[("min.insync.replicas", "2")]].concat());
+    let leader =
+        |cluster: &Cluster, node| Some(cluster.client(node).metadata().ok()?.topics.first()?.partitions[0].clone());
+    let mut alive = 1;
+    for round in 0..2 {
+        let first = old.client.offset_for("t", 0, -1).unwrap().1;
+        ["gap", &format!("kept-{round}"), "gap", "gap", "end"]
+            .iter()
+            .for_each(|key| old.write("t", key));
+        eventually(|| offsets(&mut old.client, "t").filter(|offsets| !offsets.contains(&(first + 2))));
+        let _mirror = Mirror::start(&old, cluster.broker(alive).port, "--replication-factor 3");
+        let partition = eventually(|| {
+            let partition = leader(&cluster, alive).filter(|partition| partition.isr_nodes.len() == 3 - round)?;
+            offsets(&mut cluster.client(partition.leader_id), "t")?
+                .contains(&(first + 4))
+                .then_some(partition)
+        });
+        let expected = [&[1, 3, 4][..], &[1, 3, 4, 6, 8, 9]][round];
+        assert_eq!(
+            offsets(&mut cluster.client(partition.leader_id), "t").unwrap(),
+            expected
+        );
+        assert_eq!(leader(&cluster, alive).unwrap().isr_nodes.len(), 3 - round);
+        cluster.take(partition.leader_id).kill();
+        alive = partition.leader_id % 3 + 1;
+    }
+}
+
+#[test]
+fn a_mirror_needs_only_to_read_the_source_and_copies_acls_on_request() {
+    let [read, write, describe, cluster_action, describe_configs] = [3, 4, 8, 9, 10];
+    let secured = [
+        ("authorizer.class.name", AUTHORIZER),
+        ("allow.everyone.if.no.acl.found", "true"),
+    ];
+    let (mut old, mut new) = (Node::start(&secured), Node::start(&secured));
+    old.create("t", &[FOREVER]);
+    old.write("t", "first");
+    for (operation, code, text) in [
+        (describe, 1, "The source does not tell its configs"),
+        (
+            describe_configs,
+            1,
+            "In the source, the topic t needs the permission Read",
+        ),
+        (read, 0, "Nothing stands in the way"),
+    ] {
+        old.client.allow("ANONYMOUS", operation, (2, "t"));
+        ends_with(&old, &new, "check", code, text);
+    }
+    let mirror = Mirror::start(&old, new.broker.port, "");
+    until_same(&mut old, &mut new, "t", 0);
+    drop(mirror);
+    assert!(!new.ask("acls --list").contains("ANONYMOUS"));
+
+    old.client.allow("shop", write, (2, "orders"));
+    let mirror = Mirror::start(&old, new.broker.port, "--acls");
+    mirror.until_printed("Copied 4 ACL(s).");
+    eventually(|| {
+        new.ask("acls --list --topic orders")
+            .contains("User:shop")
+            .then_some(())
+    });
+    new.client.allow("broker", cluster_action, (4, "kafka-cluster"));
+    ends_with(&old, &new, "run", 1, "A mirror needs the permission ClusterAction");
+}
+
+#[test]
+fn the_rate_limit_holds_a_copy_back() {
+    let (mut old, mut new) = (Node::start(&[]), Node::start(&[]));
+    old.create("t", &[FOREVER]);
+    for _ in 0..20 {
+        old.client
+            .produce("t", 0, batch("k", 1, 100_000, BatchSpec::default()))
+            .unwrap();
+    }
+    // The second batch is due after more than a day.
+    let mirror = Mirror::start(&old, new.broker.port, "--max-rate 1");
+    mirror.until_printed("19 offsets left");
+    ends_with(&old, &new, "status", 0, "The total lag is 19.");
+    drop(mirror);
+    let _mirror = Mirror::start(&old, new.broker.port, "--memory 1KB");
+    until_same(&mut old, &mut new, "t", 0);
+}
+
+struct Node {
+    client: Client,
+    broker: Broker,
+    folder: TestFolder,
+}
+
+impl Node {
+    fn start(settings: &[(&str, &str)]) -> Node {
+        Node::start_in(TestFolder::make(), settings)
+    }
+
+    fn start_in(folder: TestFolder, settings: &[(&str, &str)]) -> Node {
+        let start = Start::on(&folder.join("data"));
+        let broker = settings
+            .iter()
+            .fold(start, |start, (key, value)| start.set(key, value))
+            .start();
+        let mut client = Client::connect(broker.address()).unwrap();
+        client.await_leaders().unwrap();
+        Node { client, broker, folder }
+    }
+
+    fn restarted(self, meanwhile: impl FnOnce(&std::path::Path)) -> Node {
+        assert!(self.broker.stop().0);
+        meanwhile(&self.folder.join("data"));
+        Node::start_in(self.folder, &[])
+    }
+
+    fn create(&mut self, topic: &str, configs: &[(&str, &str)]) {
+        assert_eq!(self.client.create_topic(topic, 1, configs).unwrap(), 0);
+        self.client.await_leaders().unwrap();
+    }
+
+    fn write(&mut self, topic: &str, key: &str) {
+        assert_eq!(
+            self.client
+                .produce(topic, 0, record(key, Some("value")))
+                .unwrap()
+                .error_code,
+            0
+        );
+    }
+
+    fn delete_before(&mut self, topic: &str, offset: i64) {
+        assert_eq!(self.client.delete_records(topic, 0, offset).unwrap(), Ok(offset));
+    }
+
+    fn config(&mut self, topic: &str, key: &str) -> Option<String> {
+        self.client.topic_config(topic, key).unwrap()
+    }
+
+    fn ask(&self, line: &str) -> String {
+        match line.strip_prefix("transactions ") {
+            Some(command) => {
+                tool::run(&format!(
+                    "transactions --bootstrap-server 127.0.0.1:{} {command}",
+                    self.broker.port
+                ))
+                .output
+            }
+            None => tool::ask(self.broker.port, line),
+        }
+    }
+}
+
+/// A running command. It is killed when it is dropped.
+struct Mirror {
+    child: Child,
+    output: PathBuf,
+    _folder: TestFolder,
+}
+
+impl Mirror {
+    fn start(old: &Node, new_port: u16, options: &str) -> Mirror {
+        Mirror::spawn(old, new_port, &format!("run --metrics 0 {options}"))
+    }
+
+    fn spawn(old: &Node, new_port: u16, line: &str) -> Mirror {
+        let folder = TestFolder::make();
+        let output = folder.join("output");
+        let file = std::fs::File::create(&output).unwrap();
+        let mut command = tool::command(&command_line(old.broker.port, new_port, line));
+        let child = command.stdout(file.try_clone().unwrap()).stderr(file).spawn().unwrap();
+        Mirror {
+            child,
+            output,
+            _folder: folder,
+        }
+    }
+
+    fn signal(&self, signal: rustix::process::Signal) {
+        rustix::process::kill_process(rustix::process::Pid::from_child(&self.child), signal).unwrap();
+    }
+
+    /// Returns the rest of that line.
+    #[track_caller]
+    fn until_printed(&self, text: &str) -> String {
+        eventually(|| {
+            Some(
+                std::fs::read_to_string(&self.output)
+                    .ok()?
+                    .split_once(text)?
+                    .1
+                    .split_once('\n')?
+                    .0
+                    .to_owned(),
+            )
+        })
+    }
+
+    #[track_caller]
+    fn until_metric(&self, line: &str) {
+        let address = self.until_printed("Metrics are at http://").replace("/metrics", "");
+        eventually(|| {
+            let (mut stream, mut text) = (TcpStream::connect(&address).ok()?, String::new());
+            stream.write_all(b"GET /metrics HTTP/1.1\r\n\r\n").ok()?;
+            stream.read_to_string(&mut text).ok()?;
+            text.lines().any(|found| found == line).then_some(())
+        });
+    }
+}
+
+impl Drop for Mirror {
+    fn drop(&mut self) {
+        let _ = (self.child.kill(), self.child.wait());
+        println!("{}", std::fs::read_to_string(&self.output).unwrap_or_default());
+    }
+}
+
+fn command_line(old_port: u16, new_port: u16, line: &str) -> String {
+    format!("mirror {line} --from 127.0.0.1:{old_port} --bootstrap-server 127.0.0.1:{new_port}")
+}
+
+#[track_caller]
+fn ends_with(old: &Node, new: &Node, line: &str, code: i32, text: &str) {
+    let ran = tool::run(&command_line(old.broker.port, new.broker.port, line));
+    assert!(
+        ran.code == Some(code) && (ran.output.contains(text) || ran.errors.contains(text)),
+        "{line}: {ran:?}"
+    );
+}
+
+#[track_caller]
+fn until_same(old: &mut Node, new: &mut Node, topic: &str, partition: i32) {
+    let [old, new] = [old, new].map(|node| &mut node.client);
+    let read = |client| {
+        read_all(client, topic, partition)
+            .ok()
+            .map(|read| (read.start, read.end, read.batches))
+    };
+    let expected = read(old).unwrap();
+    eventually(|| {
+        read_all(new, topic, partition)
+            .ok()
+            .filter(|read| (read.start, read.end, &read.batches) == (expected.0, expected.1, &expected.2))
+    });
+}
+
+/// The offsets of all records in the first partition.
+fn offsets(client: &mut Client, topic: &str) -> Option<Vec<i64>> {
+    let batches = read_all(client, topic, 0).ok()?.batches;
+    let records = batches
+        .iter()
+        .flat_map(|batch| records_of(batch.base_offset, &batch.content));
+    Some(records.map(|(offset, ..)| offset).collect())
+}
+
+fn record(key: &str, value: Option<&str>) -> bytes::Bytes {
+    let mut builder = BatchBuilder::new(BatchSpec::default());
+    builder.push(FIRST_TIMESTAMP, Some(key.as_bytes()), value.map(str::as_bytes), &[]);
+    builder.finish(Compression::NONE)
+}
+
+fn copy_folder(from: &std::path::Path, to: &std::path::Path) {
+    assert!(
+        std::process::Command::new("cp")
+            .arg("-a")
+            .arg(from.join("."))
+            .arg(to)
+            .status()
+            .unwrap()
+            .success()
+    );
+}

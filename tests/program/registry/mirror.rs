@@ -1,0 +1,64 @@
+//! `ottla mirror` copies schemas with their ids.
+
+use super::{schema, start};
+use crate::support::client::Client;
+use crate::support::{Start, TestFolder, tool};
+use serde_json::{Value, json};
+
+#[test]
+fn schemas_keep_their_ids_versions_references_and_levels() {
+    let folders = [TestFolder::make(), TestFolder::make()];
+    let [(old, source), (new, target)] = folders.each_ref().map(|folder| start(Start::on(folder.path())));
+    assert_eq!(
+        Client::connect(old.address())
+            .unwrap()
+            .create_topic("t", 1, &[])
+            .unwrap(),
+        0
+    );
+    let ids = ["a", "b", "c"].map(|field| source.register("z-value", &schema(field)));
+    source.call("DELETE /subjects/z-value/versions/1?permanent=false", &Value::Null);
+    source.call("PUT /config/z-value", &json!({"compatibility": "FULL"}));
+    let referring = json!({
+        "schema": r#"{"type":"record","name":"Outer","fields":[{"name":"inner","type":"R"}]}"#,
+        "references": [{"name": "R", "subject": "z-value", "version": 3}],
+    });
+    let last = source.register("a%2Fb", &referring);
+
+    let promote = || {
+        tool::run(&format!(
+            "mirror promote --from 127.0.0.1:{} --bootstrap-server 127.0.0.1:{} --schemas-from 127.0.0.1:{} \
+             --schemas-to 127.0.0.1:{}",
+            old.port, new.port, source.port, target.port
+        ))
+    };
+    let ran = promote();
+    assert!(
+        ran.code == Some(0) && ran.errors.contains("Copied 4 version(s)"),
+        "{ran:?}"
+    );
+    let by_id = ids.iter().chain([&last]).map(|id| format!("/schemas/ids/{id}"));
+    for path in by_id.chain(
+        [
+            "/subjects/z-value/versions",
+            "/subjects/a%2Fb/versions/1",
+            "/config/z-value",
+        ]
+        .map(String::from),
+    ) {
+        let [copy, original] = [&target, &source].map(|registry| {
+            let mut found = registry.get(&path);
+            found.as_object_mut().and_then(|fields| fields.remove("ts"));
+            found
+        });
+        assert_eq!(copy, original, "{path}");
+    }
+    assert!(target.register("new-value", &schema("d")) > last);
+
+    // A repeated command must not take the registry from its new users.
+    source.register("late-value", &schema("e"));
+    let ran = promote();
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    assert_eq!(target.get("/mode")["mode"], "READWRITE");
+    assert_eq!(target.code("GET /subjects/late-value/versions", &Value::Null), 40401);
+}
