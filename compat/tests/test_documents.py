@@ -6,6 +6,7 @@ unit file; test_service.py uses the real one.
 A code block runs if it is marked with its language and its machines. `client` marks the client's file, not the
 broker's. A command that should print nothing is repeated until it does, and so is one with the comment
 `# soon prints: TEXT`. `# prints: TEXT` is checked once. `ID_OF_A` is the directory id with which machine a last ran.
+A command that ends with `&` runs until the test ends.
 """
 
 import contextlib
@@ -86,12 +87,17 @@ class Machine(Process):
     def __init__(self, home, port, package):
         super().__init__(f"machine {home.name}", home)
         self.port = port
+        self.background = contextlib.ExitStack()
         unit = (package / "usr/lib/systemd/system/ottla.service").read_text()
         self.unit = unit.replace("/usr/bin/", f"{package}/usr/bin/")
         self.clean_env = ["env", "-i", f"HOME={home}", f"PATH={package}/usr/bin:{package}/bin"]
         (home / "etc").mkdir()
         (home / "backups").mkdir()
         self.write_config("server", (package / "etc/ottla/server.properties").read_text())
+
+    def close(self):
+        self.background.close()
+        super().close()
 
     def localize(self, text):
         """Replaces the addresses, ports, paths and users of the guides by those of this test."""
@@ -116,6 +122,9 @@ class Machine(Process):
             elif command == "systemctl stop ottla":
                 if self.is_running():
                     self.stop()
+            elif command.endswith(" &"):
+                process = self.background.enter_context(Process(command))
+                process.spawn(self.clean_env, self.localize(command.removesuffix(" &")))
             elif PRINTS_NOTHING in command or "# soon" in command:
                 wait_for_value(lambda: self.failure_of(command), None, timeout=60)
             else:
