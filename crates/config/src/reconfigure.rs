@@ -302,7 +302,11 @@ mod tests {
             ("listener.name.plaintext.sasl.enabled.mechanisms", "PLAIN"),
             ("log.cleaner.threads", "2"),
         ] {
-            assert_eq!(check(&config(&[]), &config(&[to]), &Properties::new()), Ok(()), "{to:?}");
+            assert_eq!(
+                check(&config(&[]), &config(&[to]), &Properties::new()),
+                Ok(()),
+                "{to:?}"
+            );
         }
     }
 }

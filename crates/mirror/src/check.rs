@@ -3,7 +3,6 @@
 use crate::calls::check_support;
 use crate::groups::{Group, GroupState};
 use crate::leaders::Leaders;
-use crate::run::note;
 use crate::status::Status;
 use crate::topics::{Pair, Topic};
 use crate::{Settings, acls};
@@ -44,10 +43,10 @@ impl Check {
         for (name, pair) in &status.survey.pairs {
             match pair {
                 Pair::New { source } | Pair::Mirrored { source, .. } => {
-                    warnings.extend(note(name, pair).into_iter().chain(short_retention(source)));
+                    warnings.extend(pair.note(name).into_iter().chain(short_retention(source)));
                     chosen.push(source);
                 }
-                _ => problems.extend(note(name, pair)),
+                _ => problems.extend(pair.note(name)),
             }
         }
         match chosen.first() {
@@ -104,7 +103,10 @@ impl Check {
 fn short_retention(Topic { name, configs, .. }: &Topic) -> Option<String> {
     let retention_ms = configs.delete_retention_ms();
     (configs.is_compacted() && retention_ms < ADVISED_RETENTION_MS).then(|| {
-        format!("{name} keeps tombstones for only {retention_ms} ms. Raise delete.retention.ms in the source, or a pause of the mirror may stop it.")
+        format!(
+            "{name} keeps tombstones for only {retention_ms} ms. Raise delete.retention.ms in the source, \
+             or a pause of the mirror may stop it."
+        )
     })
 }
 

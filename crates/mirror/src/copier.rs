@@ -5,9 +5,9 @@
 
 use crate::calls::{Append, Delete, Fetched, ReadHeader};
 use crate::leaders::{Leaders, Results};
-use crate::partition::{NextBatches, PartitionCopy, Phase};
-use crate::run::{Mirrored, Shared};
+use crate::partition::{COPY_AGAIN, NextBatches, PartitionCopy, Phase};
 use crate::session::{Session, SourcePartition};
+use crate::shared::{Mirrored, Shared};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
@@ -227,9 +227,7 @@ impl Copier {
                     let mut copy = self.copy_of(at);
                     copy.failed(format!("the {side}: {failure}"), date());
                     copy.phase = match failure.code {
-                        ErrorCode::InvalidRecord => {
-                            Phase::Stopped(format!("{failure} {}", crate::partition::COPY_AGAIN))
-                        }
+                        ErrorCode::InvalidRecord => Phase::Stopped(format!("{failure} {COPY_AGAIN}")),
                         _ => Phase::Unlocated,
                     };
                 }

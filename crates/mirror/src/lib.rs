@@ -1,8 +1,8 @@
 //! Copies topics from another Kafka cluster, the source, into Ottla, the target. Records keep their offsets.
 //!
 //! Begin with `run`: it follows `topics`, `groups` and `acls`, and gives the partitions of each source broker to a few
-//! `copier` tasks. These do the I/O for `partition`, which decides what is appended and when a partition stops. In doubt
-//! it asks `compare`. No state is stored: the target's logs and one topic config tell where to go on.
+//! `copier` tasks. These do the I/O for `partition`, which decides what is appended and when a partition stops. In
+//! doubt it asks `compare`. No state is stored: the target's logs and one topic config tell where to go on.
 //!
 //! `leaders` and `calls` have the requests to the leaders of partitions. `ottla restore` writes through them, too.
 #![cfg(not(schedules))]
@@ -22,7 +22,9 @@ mod partition;
 pub mod promote;
 pub mod run;
 mod session;
+pub mod shared;
 pub mod status;
+mod suspicions;
 pub mod topics;
 
 use ottla_system::Instant;
@@ -38,7 +40,7 @@ const MAX_REMEMBERED_MESSAGES: usize = 100_000;
 /// Copies what is new in a schema registry, and blocks meanwhile. Returns messages for the user.
 pub type CopySchemas = Box<dyn Fn() -> Result<Vec<String>, String> + Send + Sync>;
 
-/// What the user has chosen.
+/// The options of the command.
 pub struct Settings {
     pub topics: Regex,
     pub groups: Regex,

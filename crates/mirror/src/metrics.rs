@@ -1,7 +1,7 @@
 //! The metrics of a running mirror, for Prometheus.
 
 use crate::partition::{PartitionCopy, Phase};
-use crate::run::Shared;
+use crate::shared::Shared;
 use ottla_http::server::{self, Handler, Options, Request, Response, ResponseFuture, Server};
 use ottla_system::TcpListener;
 use std::fmt::Write;

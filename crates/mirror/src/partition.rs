@@ -2,8 +2,8 @@
 //!
 //! Two things can make a copy differ from its source without any error:
 //!
-//! - **The source was truncated**, and has other records at the same offsets. So after each interruption, the next fetch
-//!   begins with the last batch of the copy, which must be the same.
+//! - **The source was truncated**, and has other records at the same offsets. So after each interruption, the next
+//!   fetch begins with the last batch of the copy, which must be the same.
 //! - **Compaction has removed a tombstone or a marker** for records that were copied earlier. That takes
 //!   `delete.retention.ms`, so only an old gap after a long time is suspect.
 //!
@@ -20,6 +20,7 @@ use std::ops::Range;
 /// Without this, a copy could never pass a gap if `delete.retention.ms` is almost 0.
 const MIN_SAFE_MS: i64 = 1_000;
 
+pub(crate) const TRUNCATED: &str = "The source was truncated or created again.";
 pub(crate) const COPY_AGAIN: &str = "To copy the topic again, delete it in the target.";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -147,7 +148,6 @@ impl PartitionCopy {
         now: Timestamp,
     ) -> Option<NextBatches> {
         let position = self.position();
-        let is_new = self.copied.end == 0;
         self.source = fetched.log_start.max(self.source.start)..fetched.high_watermark;
         self.is_known = true;
         let records = self.confirm(&fetched.records)?;
@@ -155,56 +155,66 @@ impl PartitionCopy {
         if self.copied.is_empty() {
             self.safe_until = renewed;
         }
-        let (mut next, mut last, mut out) = (position, self.last, Vec::with_capacity(records.len()));
-        let mut rest = batches(records);
-        let mut obstacle = None;
+        let is_safe = self.copied.is_empty() || now < self.safe_until;
+        // The records of a gap were written after the batch before it. A time in the future says nothing.
+        let is_recent = |last: BatchHeader| (now.saturating_sub(retention_ms)..=now).contains(&last.max_timestamp);
+        let mut out = Vec::with_capacity(records.len());
+        let obstacle = self.convert(
+            records,
+            position,
+            |last| is_safe || last.is_some_and(is_recent),
+            &mut out,
+        );
+        if self.copied.end == 0 && records.is_empty() && position > 0 && position == fetched.high_watermark {
+            // All records are deleted, but new ones must continue at the same offset.
+            restored::fill(&mut out, position - 1..position);
+        }
+        let last = batches(&out).last().map(|last| last.header);
+        let has_caught_up = last.map_or(position, |last| last.next_offset()) >= fetched.high_watermark;
+        let safe_until = if has_caught_up { renewed } else { self.safe_until };
+        let Some(last) = last else {
+            self.phase = obstacle.unwrap_or(Phase::Copying);
+            (self.safe_until, self.failure) = (safe_until, None);
+            return None;
+        };
+        // The batches before an obstacle are copied first, and the next fetch meets it again.
+        self.phase = Phase::Unlocated;
+        Some(NextBatches {
+            records: out.into(),
+            last,
+            safe_until,
+        })
+    }
+
+    /// Adds the batches from the offset `next` on to `out`, up to one that needs another phase. `may_skip` says whether
+    /// a gap after a batch is harmless.
+    fn convert(
+        &self,
+        records: &[u8],
+        mut next: Offset,
+        may_skip: impl Fn(Option<BatchHeader>) -> bool,
+        out: &mut Vec<u8>,
+    ) -> Option<Phase> {
+        let (mut last, mut rest) = (self.last, batches(records));
         while let Some(batch) = rest.next() {
             let header = &batch.header;
-            if is_new && out.is_empty() {
+            if self.copied.end == 0 && out.is_empty() {
                 // DeleteRecords can move the log start into a batch.
                 next = next.min(header.base_offset);
             }
-            obstacle = refusal(&batch, next).map(Phase::Stopped);
-            // What is missing was written after the batch before it. A time in the future says nothing.
-            let is_recent = |last: BatchHeader| (now.saturating_sub(retention_ms)..=now).contains(&last.max_timestamp);
-            let has_gap = header.base_offset > next || header.count <= header.last_offset_delta;
-            if obstacle.is_none()
-                && has_gap
-                && !self.copied.is_empty()
-                && now >= self.safe_until
-                && !last.is_some_and(is_recent)
-            {
-                obstacle = Some(Phase::Comparing(Suspicion::OldGap));
+            if let Some(reason) = refusal(&batch, next) {
+                return Some(Phase::Stopped(reason));
             }
-            if obstacle.is_some() || (header.base_offset > next && !rest.confirms_gap(next, header, out.is_empty())) {
-                break;
+            if (header.base_offset > next || header.count <= header.last_offset_delta) && !may_skip(last) {
+                return Some(Phase::Comparing(Suspicion::OldGap));
             }
-            last = Some(restored::push(&mut out, next, &batch));
+            if header.base_offset > next && !rest.confirms_gap(next, header, out.is_empty()) {
+                return None;
+            }
+            last = Some(restored::push(out, next, &batch));
             next = header.next_offset();
         }
-        if is_new && records.is_empty() && next > 0 && next == fetched.high_watermark {
-            // All records are deleted, but new ones must continue at the same offset.
-            restored::fill(&mut out, next - 1..next);
-            last = BatchHeader::parse(&out);
-        }
-        let safe_until = if next >= fetched.high_watermark {
-            renewed
-        } else {
-            self.safe_until
-        };
-        // The batches before an obstacle are copied first, and the next fetch meets it again.
-        if let Some(last) = last.filter(|_| !out.is_empty()) {
-            self.phase = Phase::Unlocated;
-            return Some(NextBatches {
-                records: out.into(),
-                last,
-                safe_until,
-            });
-        }
-        let too_short = || first_header(records).as_ref().and_then(old_format).map(Phase::Stopped);
-        self.phase = obstacle.or_else(too_short).unwrap_or(Phase::Copying);
-        (self.safe_until, self.failure) = (safe_until, None);
-        None
+        old_format(&first_header(rest.rest())?).map(Phase::Stopped)
     }
 
     /// Returns the new batches, once the source has shown the last one again.
@@ -248,7 +258,7 @@ pub(crate) fn mismatch(copied: &Range<Offset>, source: &Range<Offset>) -> Option
     if source.end < end {
         let source_end = source.end;
         Some(format!(
-            "The source ends at offset {source_end}, but the copy at {end}. The source was truncated or created again. {COPY_AGAIN}"
+            "The source ends at offset {source_end}, but the copy at {end}. {TRUNCATED} {COPY_AGAIN}"
         ))
     } else if end > 0 && source.start > end {
         let last = source.start - 1;
@@ -264,8 +274,8 @@ pub(crate) fn old_format(header: &BatchHeader) -> Option<String> {
     let BatchHeader { base_offset, magic, .. } = header;
     (*magic != MAGIC).then(|| {
         format!(
-            "The source has records of the old format {magic} at offset {base_offset}. Only format 2, from Kafka 0.11 on, \
-             can be copied. Delete the old records in the source, or wait for its retention."
+            "The source has records of the old format {magic} at offset {base_offset}. Only format 2, from Kafka \
+             0.11 on, can be copied. Delete the old records in the source, or wait for its retention."
         )
     })
 }
@@ -280,7 +290,7 @@ fn refusal(batch: &Batch<'_>, next: Offset) -> Option<String> {
         Some(format!("The source has a corrupt batch after offset {}.", next - 1))
     } else if offset < next {
         Some(format!(
-            "A batch of the source overlaps the copy at offset {offset}. The source was truncated or created again. {COPY_AGAIN}"
+            "A batch of the source overlaps the copy at offset {offset}. {TRUNCATED} {COPY_AGAIN}"
         ))
     } else if header.is_control() && header.count > 0 && EndMarker::read(batch).is_none() {
         Some(format!("The source has an unknown control batch at offset {offset}."))

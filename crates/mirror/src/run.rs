@@ -1,25 +1,24 @@
 //! A running mirror: it follows the topics and their leaders, and owns the tasks that copy.
 
-use crate::calls::{TargetTopic, check_support};
-use crate::compare::Comparison;
+use crate::calls::check_support;
 use crate::copier::{Assignment, Copier};
-use crate::groups::{self, Ends, Group};
+use crate::groups::{self, Group};
 use crate::leaders::Leaders;
-use crate::partition::{COPY_AGAIN, PartitionCopy, Phase, Suspicion};
+use crate::partition::Phase;
 use crate::session::SourcePartition;
-use crate::topics::{Pair, Survey, Topic, in_the};
+use crate::shared::Shared;
+use crate::suspicions::compare_in_turn;
+use crate::topics::{Pair, Survey, in_the};
 use crate::{Settings, acls};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
-use ottla_system::locks::Mutex;
 use ottla_system::{Instant, Tasks, date, spawn_blocking};
-use ottla_types::{ErrorCode, NodeId, Uuid};
-use std::collections::{BTreeMap, VecDeque};
+use ottla_types::NodeId;
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 /// While one of them appends, the other fetches.
@@ -35,58 +34,6 @@ const STEP: Duration = Duration::from_millis(500);
 const BACKOFF: Duration = Duration::from_millis(200);
 /// Errors that last longer are reported.
 const PATIENCE_MS: i64 = 10_000;
-
-/// A partition that is mirrored.
-pub(crate) struct Mirrored {
-    pub name: TopicPartition,
-    source_id: Uuid,
-    pub target: TargetTopic,
-    /// These follow the source's configs.
-    retention_ms: AtomicI64,
-    is_compacted: AtomicBool,
-    pub copy: Mutex<PartitionCopy>,
-}
-
-impl Mirrored {
-    pub fn retention_ms(&self) -> i64 {
-        self.retention_ms.load(Ordering::Relaxed)
-    }
-}
-
-/// What all tasks of a mirror share. No lock is taken while another one is held, except `to_compare` under a `copy`.
-pub struct Shared {
-    pub(crate) settings: Arc<Settings>,
-    partitions: Mutex<Arc<BTreeMap<TopicPartition, Arc<Mirrored>>>>,
-    pub(crate) stopped_topics: AtomicU64,
-    pub(crate) fetch_bytes: AtomicI32,
-    pub(crate) copied_bytes: AtomicU64,
-    pub(crate) copied_offsets: AtomicI64,
-    pub(crate) leaders_changed: Notify,
-    /// Has each partition at most once. They take turns, because a comparison needs memory.
-    to_compare: Mutex<VecDeque<Arc<Mirrored>>>,
-    comparison_due: Notify,
-}
-
-impl Shared {
-    pub(crate) fn partitions(&self) -> Arc<BTreeMap<TopicPartition, Arc<Mirrored>>> {
-        self.partitions.lock().clone()
-    }
-
-    pub(crate) fn compare(&self, partition: Arc<Mirrored>) {
-        self.to_compare.lock().push_back(partition);
-        self.comparison_due.notify_one();
-    }
-
-    /// A partition is left out until its end is known.
-    pub(crate) fn ends(&self) -> Ends {
-        let partitions = self.partitions();
-        let ends = partitions.iter().filter_map(|(name, partition)| {
-            let copy = partition.copy.lock();
-            (copy.copied.end > 0 || copy.phase == Phase::Copying).then(|| (name.clone(), copy.copied.end))
-        });
-        ends.collect()
-    }
-}
 
 /// The sums over all partitions.
 #[derive(Clone, Copy, Debug, Default)]
@@ -109,8 +56,9 @@ pub struct Mirror {
     pub(crate) target: Leaders,
     pub shared: Arc<Shared>,
     pub(crate) survey: Survey,
-    /// What the target has refused in the last round, and whether that round has changed anything.
+    /// The changes that the target has refused in the last round.
     pub(crate) refusals: Vec<String>,
+    /// Whether that round has found nothing to change.
     pub(crate) is_settled: bool,
     survey_at: Instant,
     copiers: BTreeMap<(NodeId, usize), (Assignment, Tasks<()>)>,
@@ -124,17 +72,7 @@ impl Mirror {
         if let Some(topic) = survey.pairs.keys().next() {
             check_support(&mut target, topic, "A mirror").await?;
         }
-        let shared = Arc::new(Shared {
-            settings,
-            partitions: Mutex::default(),
-            stopped_topics: AtomicU64::new(0),
-            fetch_bytes: AtomicI32::new(0),
-            copied_bytes: AtomicU64::new(0),
-            copied_offsets: AtomicI64::new(0),
-            leaders_changed: Notify::new(),
-            to_compare: Mutex::default(),
-            comparison_due: Notify::new(),
-        });
+        let shared = Arc::new(Shared::new(settings));
         let mut background = Tasks::new();
         background.spawn(compare_in_turn(shared.clone(), source.another(), target.another()));
         Ok(Mirror {
@@ -203,7 +141,7 @@ impl Mirror {
         let (began, settings) = (Instant::now(), self.shared.settings.clone());
         (self.survey_at, self.is_settled) = (began + INTERVAL, false);
         self.survey = Survey::new(&mut self.source.client, &mut self.target.client, &settings).await?;
-        self.replace_partitions();
+        self.shared.replace_partitions(&self.survey);
         self.follow_leaders().await?;
         let outcomes = self
             .survey
@@ -220,41 +158,11 @@ impl Mirror {
             ))
         });
         self.refusals = refusals.collect();
-        let notes = self.survey.pairs.iter().filter_map(|(name, pair)| note(name, pair));
+        let notes = self.survey.pairs.iter().filter_map(|(name, pair)| pair.note(name));
         notes
             .chain(self.refusals.clone())
             .for_each(|note| settings.messages.once(note));
         Ok(())
-    }
-
-    /// A partition keeps its state as long as both its topics stay the same.
-    fn replace_partitions(&self) {
-        let before = self.shared.partitions();
-        let mut partitions = BTreeMap::new();
-        for (source, target) in self.survey.mirrored() {
-            for name in target.partitions() {
-                let known = before
-                    .get(&name)
-                    .filter(|known| known.source_id == source.id && known.target == target.as_target());
-                let partition = known.cloned().unwrap_or_else(|| new_partition(&name, source, target));
-                partition
-                    .retention_ms
-                    .store(source.configs.delete_retention_ms(), Ordering::Relaxed);
-                partition
-                    .is_compacted
-                    .store(source.configs.is_compacted(), Ordering::Relaxed);
-                partitions.insert(name, partition);
-            }
-        }
-        *self.shared.partitions.lock() = Arc::new(partitions);
-        let stopped = self
-            .survey
-            .pairs
-            .values()
-            .filter(|pair| matches!(pair, Pair::Stopped(_)));
-        self.shared
-            .stopped_topics
-            .store(stopped.count() as u64, Ordering::Relaxed);
     }
 
     /// Replaces the copiers whose partitions or leader epochs have changed.
@@ -367,34 +275,6 @@ impl Mirror {
     }
 }
 
-fn new_partition(name: &TopicPartition, source: &Topic, target: &Topic) -> Arc<Mirrored> {
-    Arc::new(Mirrored {
-        name: name.clone(),
-        source_id: source.id,
-        target: target.as_target(),
-        retention_ms: AtomicI64::new(0),
-        is_compacted: AtomicBool::new(false),
-        copy: Mutex::default(),
-    })
-}
-
-/// What the user should know about a topic.
-pub(crate) fn note(name: &str, pair: &Pair) -> Option<String> {
-    match pair {
-        Pair::New { source } | Pair::Mirrored { source, .. } => {
-            let dropped = source.configs.dropped();
-            (!dropped.is_empty()).then(|| format!("These configs of {name} are not copied: {}", dropped.join(", ")))
-        }
-        Pair::Promoting { .. } => Some(format!(
-            "{name} is being promoted. If that was interrupted, promote it again."
-        )),
-        Pair::Writable => Some(format!(
-            "{name} is not copied: in the target it was promoted, or never was a mirror."
-        )),
-        Pair::Stopped(reason) => Some(format!("{name} has stopped: {reason}")),
-    }
-}
-
 /// Rounds keep the clusters busy for about a tenth of the time at most.
 fn pause_after(began: Instant) -> Duration {
     (began.elapsed() * 10).clamp(INTERVAL, 15 * INTERVAL)
@@ -432,65 +312,4 @@ pub(crate) async fn copy_the_rest(
         .filter_map(Group::warning)
         .for_each(|warning| settings.messages.once(warning));
     (groups, failures)
-}
-
-/// Settles the suspicions of the copiers.
-async fn compare_in_turn(shared: Arc<Shared>, source: Client, target: Client) {
-    let (mut source, mut target) = (Leaders::new(source), Leaders::new(target));
-    loop {
-        let Some(partition) = shared.to_compare.lock().pop_front() else {
-            shared.comparison_due.notified().await;
-            continue;
-        };
-        let Phase::Comparing(suspicion) = partition.copy.lock().phase else {
-            continue;
-        };
-        let began_at = date();
-        let mut comparison = Comparison {
-            source: &mut source,
-            target: &mut target,
-            settings: &shared.settings,
-            partition: &partition.name,
-            is_compacted: suspicion == Suspicion::OldGap || partition.is_compacted.load(Ordering::Relaxed),
-        };
-        let verdict = settle(&mut comparison, suspicion).await;
-        let mut copy = partition.copy.lock();
-        match verdict {
-            Ok(None) => copy.is_equal(partition.retention_ms(), began_at, date()),
-            Ok(Some(reason)) => copy.phase = Phase::Stopped(format!("{reason} {COPY_AGAIN}")),
-            Err(failure) if failure.code == ErrorCode::CorruptMessage => {
-                copy.phase = Phase::Stopped(failure.to_string())
-            }
-            Err(failure) => {
-                copy.failed(format!("a comparison: {failure}"), date());
-                copy.phase = Phase::Unlocated;
-            }
-        }
-    }
-}
-
-/// Returns why the partition must stop, if it must.
-async fn settle(comparison: &mut Comparison<'_>, suspicion: Suspicion) -> Result<Option<String>, ClientError> {
-    let late = "Probably compaction has removed a tombstone or a marker before it was copied. Raise \
-                delete.retention.ms in the source.";
-    let Suspicion::OtherBatch(from) = suspicion else {
-        let compared = comparison.run(0).await?;
-        let forgotten = compared
-            .forgotten_transaction
-            .map(|first| format!("The source has nothing left of the transaction that began at offset {first}."));
-        return Ok(compared
-            .difference
-            .or(forgotten)
-            .map(|difference| format!("{difference} {late}")));
-    };
-    let mut compared = comparison.run(from).await?;
-    if compared.difference.is_none() && compared.equal == 0 && comparison.is_compacted {
-        compared = comparison.run(0).await?;
-    }
-    let cause = if comparison.is_compacted {
-        "The source was truncated, or has removed a tombstone before it was copied."
-    } else {
-        "The source was truncated or created again."
-    };
-    Ok(compared.difference.map(|difference| format!("{difference} {cause}")))
 }

@@ -76,6 +76,25 @@ pub enum Pair {
     Stopped(String),
 }
 
+impl Pair {
+    /// A message for the user, if the topic is not copied completely.
+    pub(crate) fn note(&self, name: &str) -> Option<String> {
+        match self {
+            Pair::New { source } | Pair::Mirrored { source, .. } => {
+                let dropped = source.configs.dropped();
+                (!dropped.is_empty()).then(|| format!("These configs of {name} are not copied: {}", dropped.join(", ")))
+            }
+            Pair::Promoting { .. } => Some(format!(
+                "{name} is being promoted. If that was interrupted, promote it again."
+            )),
+            Pair::Writable => Some(format!(
+                "{name} is not copied: in the target it was promoted, or never was a mirror."
+            )),
+            Pair::Stopped(reason) => Some(format!("{name} has stopped: {reason}")),
+        }
+    }
+}
+
 /// The chosen topics of both clusters, by name.
 pub struct Survey {
     source_cluster: String,

@@ -43,11 +43,11 @@ fn the_last_batch_is_fetched_again_after_a_start_an_error_or_an_election() {
     assert_eq!(fetch(&mut copy, &[batch(4, 0), batch(5, 0)], NOW), [5]);
     assert_eq!(copy.fetch_offset(1), Some(6));
     assert_eq!(copy.fetch_offset(2), Some(5));
-    assert_eq!(fetch(&mut copy, &[batch(5, 0)], NOW), []);
+    assert_eq!(fetch(&mut copy, &[batch(5, 0)], NOW), [0; 0]);
     assert_eq!(copy.fetch_offset(2), Some(6));
     copy.failed("lost".into(), NOW);
     assert_eq!(copy.fetch_offset(2), Some(5));
-    assert_eq!(fetch(&mut copy, &[batch(5, 1), batch(6, 1)], NOW), []);
+    assert_eq!(fetch(&mut copy, &[batch(5, 1), batch(6, 1)], NOW), [0; 0]);
     assert_eq!(copy.phase, Phase::Comparing(Suspicion::OtherBatch(5)));
 }
 
@@ -73,7 +73,7 @@ fn a_new_copy_and_a_compared_one_pass_old_gaps_for_as_long_as_tombstones_are_kep
     assert_eq!(fetch(&mut copy, &[batch(5, 0)], NOW + RETENTION_MS - 1), [3, 5]);
     let later = NOW + RETENTION_MS;
     assert_eq!(fetch(&mut copy, &[batch(6, 0), batch(9, 0), batch(10, 0)], later), [6]);
-    assert_eq!(fetch(&mut copy, &[batch(9, 0)], later), []);
+    assert_eq!(fetch(&mut copy, &[batch(9, 0)], later), [0; 0]);
     copy.is_equal(RETENTION_MS, later, later);
     assert_eq!(fetch(&mut copy, &[batch(9, 0)], later + RETENTION_MS - 1), [7, 9]);
 }
@@ -100,7 +100,7 @@ fn batches_that_cannot_be_copied_stop_the_partition() {
         (control.finish(Compression::NONE).to_vec(), "unknown control batch"),
     ] {
         let mut copy = resumed(NOW);
-        assert_eq!(fetch(&mut copy, &[batch(4, NOW), records], NOW), []);
+        assert_eq!(fetch(&mut copy, &[batch(4, NOW), records], NOW), [0; 0]);
         assert!(
             matches!(&copy.phase, Phase::Stopped(text) if text.contains(reason)),
             "{reason}: {copy:?}"

@@ -174,12 +174,14 @@ pub fn compared(compared: Compared) -> Result<String, String> {
         ..
     } = compared;
     difference.map_or(Ok(()), Err)?;
-    let (first, last) = (offsets.start, offsets.end - 1);
+    let equal = format!(
+        "{equal} equal records and markers at the offsets {}-{}",
+        offsets.start,
+        offsets.end - 1
+    );
     Ok(match compacted {
         _ if offsets.is_empty() => "no records to compare".into(),
-        0 => format!("{equal} equal records and markers at the offsets {first}-{last}"),
-        _ => format!(
-            "{equal} equal records and markers at the offsets {first}-{last}, and {compacted} that one side has compacted"
-        ),
+        0 => equal,
+        _ => format!("{equal}, and {compacted} that one side has compacted"),
     })
 }
