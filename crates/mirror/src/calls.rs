@@ -1,6 +1,6 @@
 //! The calls to leaders, and the write path that keeps offsets.
 
-use crate::leaders::{Call, Leaders, Results, all_of, error};
+use crate::leaders::{Call, Leaders, NO_ROOM, Results, all_of, error};
 use bytes::Bytes;
 use compact_str::CompactString;
 use ottla_client::client::Client;
@@ -33,6 +33,8 @@ const WAIT_MS: i32 = 15_000;
 const DELETION_WAIT_MS: i32 = 2_000;
 /// The size of a response to `Read`, unless its first batch is larger.
 const READ_BYTES: i32 = 1 << 20;
+/// A broker sends only whole batches. The usual ones fit into this, so that a response has many partitions.
+const FIRST_BATCH_BYTES: i32 = 20 << 10;
 
 /// The topic that is written. Its leaders refuse a write if it was created again, or has another mirror source.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -198,11 +200,7 @@ impl Call for Read {
                 let result = Fetched::new(answer).and_then(|fetched| {
                     // Earlier partitions may have filled the response.
                     let is_left_out = fetched.records.is_empty() && *offset < fetched.high_watermark;
-                    if is_left_out {
-                        Err(error(ErrorCode::RequestTimedOut))
-                    } else {
-                        Ok(fetched)
-                    }
+                    if is_left_out { Err(error(NO_ROOM)) } else { Ok(fetched) }
                 });
                 results.insert(partition, result);
             }
@@ -220,7 +218,10 @@ impl Call for ReadHeader {
     const VERSION: i16 = NAMED;
 
     fn request(calls: &[(&TopicPartition, &ReadHeader)]) -> FetchRequest {
-        as_reads(calls, Read::request)
+        let mut request = as_reads(calls, Read::request);
+        let partitions = request.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+        partitions.for_each(|partition| partition.partition_max_bytes = FIRST_BATCH_BYTES);
+        request
     }
 
     fn read(response: FetchResponse, calls: &[(&TopicPartition, &ReadHeader)]) -> Results<BatchHeader> {

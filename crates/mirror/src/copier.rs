@@ -150,7 +150,8 @@ impl Copier {
                 self.go_on(at)
             }
         }
-        self.shared.settings.rate.pay(bytes, began).await;
+        // If this counted as a pause, a slow copy would do nothing but fetch its last batch again.
+        self.answered_at += self.shared.settings.rate.pay(bytes, began).await.as_millis() as i64;
     }
 
     async fn fetch(&mut self) -> BTreeMap<usize, Result<Fetched, ClientError>> {

@@ -9,6 +9,9 @@ use ottla_types::{ErrorCode, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::sleep;
 
+/// The error of a partition that did not fit into a response.
+pub(crate) const NO_ROOM: ErrorCode = ErrorCode::ThrottlingQuotaExceeded;
+
 pub type Results<T> = BTreeMap<TopicPartition, Result<T, ClientError>>;
 
 /// What is asked about one partition. Repeating it does no harm.
@@ -113,10 +116,10 @@ impl Leaders {
         }
         results.retain(|partition, _| calls.contains_key(partition));
         for partition in calls.keys() {
-            if !results.get(partition).is_some_and(Result::is_ok) {
-                results
-                    .entry(partition.clone())
-                    .or_insert_with(|| Err(ClientError::lost()));
+            let result = results
+                .entry(partition.clone())
+                .or_insert_with(|| Err(ClientError::lost()));
+            if result.as_ref().is_err_and(|failure| failure.code != NO_ROOM) {
                 self.known.remove(partition);
             }
         }

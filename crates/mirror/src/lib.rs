@@ -95,16 +95,18 @@ impl RateLimit {
         }
     }
 
-    /// Waits until these bytes fit into the rate. Their fetch began at `asked_at`.
-    async fn pay(&self, bytes: usize, asked_at: Instant) {
+    /// Waits until these bytes fit into the rate, and returns how long it meant to. Their fetch began at `asked_at`.
+    async fn pay(&self, bytes: usize, asked_at: Instant) -> Duration {
         let Some(rate) = self.bytes_per_second.filter(|_| bytes > 0) else {
-            return;
+            return Duration::ZERO;
         };
         let until = {
             let mut free_at = self.free_at.lock();
             *free_at = asked_at.max(*free_at) + Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64);
             *free_at
         };
+        let pause = until.saturating_duration_since(Instant::now());
         sleep_until(until).await;
+        pause
     }
 }
