@@ -254,6 +254,20 @@ fn a_partition_that_cannot_go_on_stops_with_its_reason_and_the_others_go_on() {
 }
 
 #[test]
+fn a_topic_that_the_target_has_created_itself_is_a_problem_unless_it_is_left_out() {
+    let (mut old, mut new) = (Node::start(&[]), Node::start(&[]));
+    for topic in ["t", "early"] {
+        old.create(topic, &[FOREVER]);
+        old.write(topic, "first");
+    }
+    new.create("early", &[]);
+    for command in ["check", "status", "verify", "promote"] {
+        ends_with(&old, &new, command, 1, "has its own topic of this name");
+    }
+    ends_with(&old, &new, "promote --exclude early", 0, "Promoted t.");
+}
+
+#[test]
 fn old_gaps_are_passed_unless_a_tombstone_was_missed() {
     let (mut old, mut new) = (Node::start(&[("log.cleaner.backoff.ms", "20")]), Node::start(&[]));
     for topic in ["replaced", "deleted"] {

@@ -48,6 +48,12 @@ impl Configs {
         self.own.get(key).or(self.inherited.get(key)).map(String::as_str)
     }
 
+    /// Whether this topic seems to have been a mirror of that one. Hardly anyone else sets all these keys.
+    pub(crate) fn are_copied_from(&self, source: &Configs) -> bool {
+        let mut copied = source.copied().into_keys();
+        copied.all(|key| !ALWAYS_COPIED.contains(&key.as_str()) || self.own.contains_key(&key))
+    }
+
     pub fn is_compacted(&self) -> bool {
         self.get("cleanup.policy")
             .is_some_and(|policy| policy.contains("compact"))

@@ -43,6 +43,7 @@ pub type CopySchemas = Box<dyn Fn() -> Result<Vec<String>, String> + Send + Sync
 /// The options of the command.
 pub struct Settings {
     pub topics: Regex,
+    pub excluded_topics: Option<Regex>,
     pub groups: Regex,
     /// `None` takes that of the source or the target's default, whichever is higher.
     pub replication_factor: Option<i16>,
@@ -53,6 +54,16 @@ pub struct Settings {
     /// Memory for records and keys, in bytes.
     pub memory: usize,
     pub messages: Messages,
+}
+
+impl Settings {
+    fn is_chosen(&self, topic: &str) -> bool {
+        self.topics.is_match(topic)
+            && !self
+                .excluded_topics
+                .as_ref()
+                .is_some_and(|excluded| excluded.is_match(topic))
+    }
 }
 
 /// Prints each message once, because the mirror finds the same facts again in each round.

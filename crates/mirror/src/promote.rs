@@ -81,7 +81,7 @@ fn check_stops(mirror: &Mirror) -> Result<(), ClientError> {
     {
         None => Ok(()),
         Some(problem) => Err(ClientError::general(&format!(
-            "Nothing was promoted. {problem} Leave it out with --topics, or take what was copied with --force."
+            "Nothing was promoted. {problem} Leave it out with --exclude, or take what was copied with --force."
         ))),
     }
 }

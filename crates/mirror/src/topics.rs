@@ -27,6 +27,10 @@ const TOPIC: i8 = 2;
 pub(crate) const TOPICS_PER_REQUEST: usize = 200;
 /// A promotion begins by putting this before the mirror source. No mirror can write then, and no producer yet.
 pub(crate) const PROMOTING: &str = "promoting:";
+/// The topic of a schema registry.
+const SCHEMAS: &str = "_schemas";
+const IN_THE_WAY: &str = "The target has its own topic of this name, perhaps created by a client. Delete it there, or \
+                          leave it out with --exclude.";
 const TIMEOUT_MS: i32 = 20_000;
 
 /// A topic in one of the clusters.
@@ -70,7 +74,7 @@ pub enum Pair {
     Promoting {
         target: Topic,
     },
-    /// The target's topic is no mirror. It was promoted, or never was one.
+    /// The target's topic was promoted, or belongs to its schema registry.
     Writable,
     /// The topic cannot be copied, for this reason.
     Stopped(String),
@@ -87,9 +91,7 @@ impl Pair {
             Pair::Promoting { .. } => Some(format!(
                 "{name} is being promoted. If that was interrupted, promote it again."
             )),
-            Pair::Writable => Some(format!(
-                "{name} is not copied: in the target it was promoted, or never was a mirror."
-            )),
+            Pair::Writable => Some(format!("{name} is not copied: the target writes it itself.")),
             Pair::Stopped(reason) => Some(format!("{name} has stopped: {reason}")),
         }
     }
@@ -135,7 +137,12 @@ impl Survey {
 
     fn relate(&self, source: Option<Topic>, target: Topic) -> Pair {
         let Some(named) = target.mirror_source() else {
-            return Pair::Writable;
+            let is_promoted = source.is_some_and(|source| target.configs.are_copied_from(&source.configs));
+            return if is_promoted || target.name == SCHEMAS {
+                Pair::Writable
+            } else {
+                Pair::Stopped(IN_THE_WAY.into())
+            };
         };
         let is_same = |source: &Topic| named == self.name_of(source) || named == self.source_cluster;
         let force = "To keep what was copied, promote it with --force.";
@@ -324,8 +331,8 @@ pub(crate) async fn describe(
         let name = String::from(topic.name.unwrap_or_default());
         // Each cluster has its own state of coordinators, and services name their own topics in the same way.
         let is_own =
-            topic.is_internal || name.starts_with("__") || (name == "_schemas" && settings.copy_schemas.is_some());
-        if !is_own && !topic.partitions.is_empty() && settings.topics.is_match(&name) {
+            topic.is_internal || name.starts_with("__") || (name == SCHEMAS && settings.copy_schemas.is_some());
+        if !is_own && !topic.partitions.is_empty() && settings.is_chosen(&name) {
             // A reassignment adds replicas for a while.
             let replicas = topic
                 .partitions

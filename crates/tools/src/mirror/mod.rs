@@ -57,10 +57,10 @@ pub fn command() -> Command {
 }
 
 /// All subcommands take these, so that the user changes only one word.
-fn common_options() -> [Arg; 11] {
+fn common_options() -> [Arg; 12] {
     let pattern = |name, help| {
         let parse = |text: &str| java_regex::whole(text).map_err(|error| error.to_string());
-        option(name, "REGEX", help).value_parser(parse).default_value(".*")
+        option(name, "REGEX", help).value_parser(parse)
     };
     [
         option("from", "HOST:PORT,...", "Brokers of the source").required(true),
@@ -69,8 +69,9 @@ fn common_options() -> [Arg; 11] {
             "FILE",
             "Client properties for the source, such as those for TLS and SASL",
         ),
-        pattern("topics", "The topics; it must match the whole name"),
-        pattern("groups", "The groups whose offsets are copied"),
+        pattern("topics", "The topics; it must match the whole name").default_value(".*"),
+        pattern("exclude", "Topics to leave out"),
+        pattern("groups", "The groups whose offsets are copied").default_value(".*"),
         option(
             "replication-factor",
             "N",
@@ -175,6 +176,7 @@ fn settings(options: &ArgMatches) -> Result<Settings, ToolExit> {
     };
     Ok(Settings {
         topics: pattern("topics")?,
+        excluded_topics: options.get_one("exclude").cloned(),
         groups: pattern("groups")?,
         replication_factor: options.get_one("replication-factor").copied(),
         copies_acls: options.get_flag("acls"),

@@ -160,7 +160,7 @@ pub fn why_not_copied(pair: &Pair) -> &str {
     match pair {
         Pair::Stopped(reason) => reason,
         Pair::Promoting { .. } => "Its promotion has begun.",
-        _ => "It was promoted, or never was a mirror.",
+        _ => "It is not copied, because the target writes it itself.",
     }
 }
 
