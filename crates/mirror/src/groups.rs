@@ -28,8 +28,10 @@ pub enum GroupState {
     Behind,
     /// An open transaction may replace some offsets.
     InTransaction,
-    /// It has members in the target.
-    Moved,
+    /// It has members in the target, so the offsets of the source are not copied any more.
+    Moved {
+        is_behind: bool,
+    },
     /// An offset is higher in the target. It is never lowered, because the group may have run there.
     Ahead(TopicPartition),
     Failed(String),
@@ -62,16 +64,30 @@ pub(crate) async fn follow(
             continue;
         }
         let has_moved = in_target.get(&id).is_some_and(|group| has_members(&group.group_state));
-        let state = match follow_one(source, target, &id, ends, copies && !has_moved).await {
+        let has_run = in_target.get(&id).is_some_and(|group| !group.protocol_type.is_empty());
+        let warn = || {
+            settings.messages.once(format!(
+                "The group {id} has run in the target, but gets the higher offsets of the source. To keep its own, \
+                 delete it in the source."
+            ));
+        };
+        let before_commit = (copies && !has_moved).then_some(|| {
+            if has_run {
+                warn()
+            }
+        });
+        let state = match follow_one(source, target, &id, ends, before_commit).await {
             Ok(None) => continue,
-            Ok(Some(_)) if has_moved => GroupState::Moved,
+            Ok(Some(state)) if has_moved => GroupState::Moved {
+                is_behind: state == GroupState::Behind,
+            },
             Ok(Some(GroupState::Ready | GroupState::Behind | GroupState::InTransaction))
                 if has_members(&group.group_state) =>
             {
                 GroupState::Active
             }
             Ok(Some(state)) => state,
-            Err(failure) if failure.code == ErrorCode::UnknownMemberId => GroupState::Moved,
+            Err(failure) if failure.code == ErrorCode::UnknownMemberId => GroupState::Moved { is_behind: true },
             Err(failure) => GroupState::Failed(failure.to_string()),
         };
         groups.push(Group { id, state });
@@ -79,13 +95,13 @@ pub(crate) async fn follow(
     Ok(groups)
 }
 
-/// Returns `None` if the group has no offsets in mirrored partitions.
+/// Returns `None` if the group has no offsets in mirrored partitions. Without `before_commit`, it changes nothing.
 async fn follow_one(
     source: &mut Client,
     target: &mut Client,
     id: &str,
     ends: &Ends,
-    copies: bool,
+    before_commit: Option<impl FnOnce()>,
 ) -> Result<Option<GroupState>, ClientError> {
     let mut wanted = offsets::stable(source, id)
         .await
@@ -100,13 +116,15 @@ async fn follow_one(
     let (state, changes) = plan(wanted, &present, ends);
     if changes.is_empty() {
         return Ok(Some(state));
-    } else if !copies {
+    }
+    let Some(before_commit) = before_commit else {
         return Ok(Some(if state == GroupState::Ready {
             GroupState::Behind
         } else {
             state
         }));
-    }
+    };
+    before_commit();
     // The leader epochs of the source mean nothing here, and a higher one would stall consumers. They are left out.
     let changes = changes
         .iter()

@@ -140,6 +140,9 @@ async fn copy_groups(mirror: &mut Mirror) -> Result<Option<String>, ClientError>
                 "The group {id} has an offset beyond the end of its partition, and gets that end instead."
             )),
             GroupState::Failed(_) => failures.push(format!("Leave out the group {id} with --groups.")),
+            GroupState::Moved { is_behind: true } => mirror.shared.settings.messages.once(format!(
+                "The group {id} has members in the target, so its higher offsets in the source are not copied."
+            )),
             GroupState::Active => mirror.shared.settings.messages.once(format!(
                 "The group {id} still has members in the source. What it commits there from now on is not copied."
             )),

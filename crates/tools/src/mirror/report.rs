@@ -149,7 +149,11 @@ fn describe(group: &Group) -> (&'static str, String) {
         GroupState::Active => ("active", "it has members in the source".into()),
         GroupState::Behind => ("behind", "some offsets are not copied yet".into()),
         GroupState::InTransaction => ("behind", "it has offsets in an open transaction".into()),
-        GroupState::Moved => ("moved", "it has members in the target".into()),
+        GroupState::Moved { is_behind: true } => (
+            "moved",
+            "it has members in the target, but the source has higher offsets".into(),
+        ),
+        GroupState::Moved { .. } => ("moved", "it has members in the target".into()),
         GroupState::Ahead(partition) => ("ahead", format!("the target has a higher offset for {partition}")),
         GroupState::Failed(reason) => ("failed", reason.clone()),
     };
