@@ -356,7 +356,9 @@ fn a_mirror_needs_only_to_read_the_source_and_copies_acls_on_request() {
     assert!(!new.ask("acls --list").contains("ANONYMOUS"));
 
     old.client.allow("shop", write, (2, "orders"));
+    old.client.allow("ANONYMOUS", describe, (4, "kafka-cluster"));
     let mirror = Mirror::start(&old, new.broker.port, "--acls");
+    mirror.until_printed("The ACLs of the cluster itself are not copied");
     mirror.until_printed("Copied 4 ACL(s).");
     eventually(|| {
         new.ask("acls --list --topic orders")

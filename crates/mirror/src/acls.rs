@@ -1,6 +1,7 @@
 //! Adds the ACLs of the source to the target. None is removed, so that producers can lose their rights in the source
 //! before they move.
 
+use crate::Messages;
 use crate::topics::in_the;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
@@ -8,16 +9,25 @@ use ottla_messages::create_acls_request::{AclCreation, CreateAclsRequest};
 use ottla_messages::create_acls_response::CreateAclsResponse;
 use ottla_messages::describe_acls_request::DescribeAclsRequest;
 use ottla_messages::describe_acls_response::DescribeAclsResponse;
+use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
+use ottla_messages::describe_configs_response::DescribeConfigsResponse;
 use std::collections::HashSet;
 
 /// Matches every resource type, pattern type, operation and permission.
 const ANY: i8 = 1;
 /// The permission type of an ACL that allows.
 const ALLOW: i8 = 3;
+/// Resource types, of an ACL and of a config.
+const CLUSTER: i8 = 4;
+const BROKER: i8 = 4;
 const ACLS_PER_REQUEST: usize = 5_000;
 
-/// The ACLs that the target lacks.
-pub(crate) async fn missing(source: &mut Client, target: &mut Client) -> Result<Vec<AclCreation>, ClientError> {
+/// The ACLs that the target lacks, and may get.
+pub(crate) async fn missing(
+    source: &mut Client,
+    target: &mut Client,
+    messages: &Messages,
+) -> Result<Vec<AclCreation>, ClientError> {
     let key = |acl: &AclCreation| {
         let kinds = [
             acl.resource_type,
@@ -28,17 +38,26 @@ pub(crate) async fn missing(source: &mut Client, target: &mut Client) -> Result<
         (kinds, [&acl.resource_name, &acl.principal, &acl.host].map(Clone::clone))
     };
     let present = describe(target).await.map_err(|failure| in_the("target", &failure))?;
+    let has_cluster_acl = present.iter().any(is_of_cluster);
     let present: HashSet<_> = present.iter().map(key).collect();
     let mut wanted = describe(source).await.map_err(|failure| in_the("source", &failure))?;
     wanted.retain(|acl| !present.contains(&key(acl)));
+    if !has_cluster_acl && wanted.iter().any(is_of_cluster) && !has_super_users(target).await {
+        wanted.retain(|acl| !is_of_cluster(acl));
+        messages.once(
+            "The ACLs of the cluster itself are not copied: the first one would lock out the target's brokers. Make \
+             them super users, or give them and the mirror an ACL for the cluster."
+                .into(),
+        );
+    }
     // No user may get more rights for a moment than in the source.
     wanted.sort_by_key(|acl| acl.permission_type == ALLOW);
     Ok(wanted)
 }
 
 /// Returns how many ACLs were added.
-pub(crate) async fn copy(source: &mut Client, target: &mut Client) -> Result<usize, ClientError> {
-    let missing = missing(source, target).await?;
+pub(crate) async fn copy(source: &mut Client, target: &mut Client, messages: &Messages) -> Result<usize, ClientError> {
+    let missing = missing(source, target, messages).await?;
     for creations in missing.chunks(ACLS_PER_REQUEST) {
         let request = CreateAclsRequest {
             creations: creations.to_vec(),
@@ -50,6 +69,31 @@ pub(crate) async fn copy(source: &mut Client, target: &mut Client) -> Result<usi
         }
     }
     Ok(missing.len())
+}
+
+fn is_of_cluster(acl: &AclCreation) -> bool {
+    acl.resource_type == CLUSTER
+}
+
+/// A broker hides the value of this key, but tells that it is set.
+async fn has_super_users(client: &mut Client) -> bool {
+    let Some(&(broker, _)) = client.known().first() else {
+        return false;
+    };
+    let request = DescribeConfigsRequest {
+        resources: vec![DescribeConfigsResource {
+            resource_type: BROKER,
+            resource_name: broker.to_string().into(),
+            configuration_keys: None,
+        }],
+        ..DescribeConfigsRequest::default()
+    };
+    let response: Result<DescribeConfigsResponse, _> = client.ask("describeConfigs", To::Node(broker), &request).await;
+    let mut configs = response
+        .iter()
+        .flat_map(|response| &response.results)
+        .flat_map(|result| &result.configs);
+    configs.any(|config| config.name == "super.users")
 }
 
 async fn describe(client: &mut Client) -> Result<Vec<AclCreation>, ClientError> {

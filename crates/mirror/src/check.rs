@@ -84,7 +84,7 @@ impl Check {
         }
         if settings.copies_acls {
             problems.extend(
-                acls::missing(source, target)
+                acls::missing(source, target, &settings.messages)
                     .await
                     .err()
                     .map(|failure| format!("The ACLs cannot be copied. {failure}")),

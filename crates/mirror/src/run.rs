@@ -295,7 +295,7 @@ pub(crate) async fn copy_the_rest(
         Ok(None) | Err(_) => {}
     }
     if settings.copies_acls {
-        match acls::copy(source, target).await {
+        match acls::copy(source, target, &settings.messages).await {
             Ok(0) => {}
             Ok(count) => settings.messages.once(format!("Copied {count} ACL(s).")),
             Err(failure) => failures.push(format!("The ACLs cannot be copied. {failure}")),
