@@ -58,7 +58,9 @@ pub struct Settings {
 
 impl Settings {
     fn is_chosen(&self, topic: &str) -> bool {
-        self.topics.is_match(topic)
+        let is_of_registry = topic == topics::SCHEMAS && self.copy_schemas.is_some();
+        !is_of_registry
+            && self.topics.is_match(topic)
             && !self
                 .excluded_topics
                 .as_ref()

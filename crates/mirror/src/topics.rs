@@ -28,7 +28,7 @@ pub(crate) const TOPICS_PER_REQUEST: usize = 200;
 /// A promotion begins by putting this before the mirror source. No mirror can write then, and no producer yet.
 pub(crate) const PROMOTING: &str = "promoting:";
 /// The topic of a schema registry.
-const SCHEMAS: &str = "_schemas";
+pub(crate) const SCHEMAS: &str = "_schemas";
 const IN_THE_WAY: &str = "The target has its own topic of this name, perhaps created by a client. Delete it there, or \
                           leave it out with --exclude.";
 const TIMEOUT_MS: i32 = 20_000;
@@ -105,10 +105,10 @@ pub struct Survey {
 
 impl Survey {
     pub async fn new(source: &mut Client, target: &mut Client, settings: &Settings) -> Result<Survey, ClientError> {
-        let (source_cluster, sources) = describe(source, settings)
+        let (source_cluster, sources) = describe(source, |name| settings.is_chosen(name))
             .await
             .map_err(|failure| in_the("source", &failure))?;
-        let (target_cluster, mut targets) = describe(target, settings)
+        let (target_cluster, mut targets) = describe(target, |name| settings.is_chosen(name))
             .await
             .map_err(|failure| in_the("target", &failure))?;
         if source_cluster == target_cluster && source.known() == target.known() {
@@ -323,16 +323,15 @@ pub(crate) async fn alter_configs(
 /// The id of a cluster, and its chosen topics. A topic whose configs cannot be read has an error.
 pub(crate) async fn describe(
     client: &mut Client,
-    settings: &Settings,
+    is_chosen: impl Fn(&str) -> bool,
 ) -> Result<(String, BTreeMap<String, Result<Topic, ClientError>>), ClientError> {
     let metadata = client.topics("listTopics", None).await?;
     let mut found = BTreeMap::new();
     for topic in metadata.topics {
         let name = String::from(topic.name.unwrap_or_default());
         // Each cluster has its own state of coordinators, and services name their own topics in the same way.
-        let is_own =
-            topic.is_internal || name.starts_with("__") || (name == SCHEMAS && settings.copy_schemas.is_some());
-        if !is_own && !topic.partitions.is_empty() && settings.is_chosen(&name) {
+        let is_own = topic.is_internal || name.starts_with("__");
+        if !is_own && !topic.partitions.is_empty() && is_chosen(&name) {
             // A reassignment adds replicas for a while.
             let replicas = topic
                 .partitions

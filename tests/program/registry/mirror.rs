@@ -1,6 +1,6 @@
 //! `ottla mirror` copies schemas with their ids.
 
-use super::{schema, start};
+use super::{Rest, schema, start};
 use crate::support::client::Client;
 use crate::support::{Start, TestFolder, tool};
 use serde_json::{Value, json};
@@ -9,13 +9,16 @@ use serde_json::{Value, json};
 fn schemas_keep_their_ids_versions_references_and_levels() {
     let folders = [TestFolder::make(), TestFolder::make()];
     let [(old, source), (new, target)] = folders.each_ref().map(|folder| start(Start::on(folder.path())));
-    assert_eq!(
-        Client::connect(old.address())
-            .unwrap()
-            .create_topic("t", 1, &[])
-            .unwrap(),
-        0
-    );
+    for topic in ["t", "u"] {
+        assert_eq!(
+            Client::connect(old.address())
+                .unwrap()
+                .create_topic(topic, 1, &[])
+                .unwrap(),
+            0
+        );
+    }
+    source.register("again-value", &schema("old"));
     let ids = ["a", "b", "c"].map(|field| source.register("z-value", &schema(field)));
     source.call("DELETE /subjects/z-value/versions/1?permanent=false", &Value::Null);
     source.call("PUT /config/z-value", &json!({"compatibility": "FULL"}));
@@ -25,16 +28,24 @@ fn schemas_keep_their_ids_versions_references_and_levels() {
     });
     let last = source.register("a%2Fb", &referring);
 
-    let promote = || {
+    let promote = |options: &str| {
         tool::run(&format!(
-            "mirror promote --from 127.0.0.1:{} --bootstrap-server 127.0.0.1:{} --schemas-from 127.0.0.1:{} \
-             --schemas-to 127.0.0.1:{}",
+            "mirror promote {options} --from 127.0.0.1:{} --bootstrap-server 127.0.0.1:{} \
+             --schemas-from 127.0.0.1:{} --schemas-to 127.0.0.1:{}",
             old.port, new.port, source.port, target.port
         ))
     };
-    let ran = promote();
+    let mirrored = [("ottla.mirror.source", "another-cluster")];
+    assert_eq!(
+        Client::connect(new.address())
+            .unwrap()
+            .create_topic("v", 1, &mirrored)
+            .unwrap(),
+        0
+    );
+    let ran = promote("--topics t");
     assert!(
-        ran.code == Some(0) && ran.errors.contains("Copied 4 version(s)"),
+        ran.code == Some(0) && ran.errors.contains("Copied 5 version(s)"),
         "{ran:?}"
     );
     let by_id = ids.iter().chain([&last]).map(|id| format!("/schemas/ids/{id}"));
@@ -53,11 +64,32 @@ fn schemas_keep_their_ids_versions_references_and_levels() {
         });
         assert_eq!(copy, original, "{path}");
     }
+    assert_eq!(target.get("/mode")["mode"], "IMPORT");
+
+    let delete = |registry: &Rest| {
+        ["false", "true"].map(|permanent| {
+            registry.call(
+                &format!("DELETE /subjects/again-value?permanent={permanent}"),
+                &Value::Null,
+            )
+        })
+    };
+    delete(&source);
+    let last = source.register("again-value", &schema("new"));
+    let ran = promote("");
+    assert!(
+        ran.code == Some(1) && ran.errors.contains("again-value has another id"),
+        "{ran:?}"
+    );
+    delete(&target);
+    assert_eq!(promote("").code, Some(0));
+    assert_eq!(promote("--force").code, Some(0));
+    assert_eq!(target.get("/subjects/again-value/versions/1")["id"], last);
     assert!(target.register("new-value", &schema("d")) > last);
 
     // A repeated command must not take the registry from its new users.
     source.register("late-value", &schema("e"));
-    let ran = promote();
+    let ran = promote("");
     assert_eq!(ran.code, Some(0), "{ran:?}");
     assert_eq!(target.get("/mode")["mode"], "READWRITE");
     assert_eq!(target.code("GET /subjects/late-value/versions", &Value::Null), 40401);

@@ -22,6 +22,7 @@ impl RemoteRegistry {
                 })?;
         }
         let (mut messages, mut missing, mut deleted) = (Vec::new(), Vec::new(), Vec::new());
+        let mut conflict = None;
         self.copy_level(source, "/config")?;
         let subjects = source.call("GET", "/subjects?deleted=true", None)?;
         for subject in subjects.as_array().into_iter().flatten().filter_map(Value::as_str) {
@@ -34,6 +35,16 @@ impl RemoteRegistry {
             let name = percent::encode(subject);
             let path = format!("/subjects/{name}/versions");
             let (all, present) = (source.versions(&path, true)?, self.versions(&path, true)?);
+            if let Some(version) = all.intersection(&present).last() {
+                let path = format!("{path}/{version}?deleted=true");
+                if source.call("GET", &path, None)?["id"] != self.call("GET", &path, None)?["id"] {
+                    conflict = Some(format!(
+                        "Version {version} of {subject} has another id in the target. If the source has registered it \
+                         anew, delete the subject permanently in the target."
+                    ));
+                    continue;
+                }
+            }
             for version in all.difference(&present) {
                 missing.push((
                     path.clone(),
@@ -61,7 +72,7 @@ impl RemoteRegistry {
                 .rev()
                 .filter_map(|path| self.call("DELETE", path, None).err()),
         );
-        Ok(messages)
+        conflict.map_or(Ok(messages), Err)
     }
 
     /// Lets clients register schemas.

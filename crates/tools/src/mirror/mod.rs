@@ -228,10 +228,6 @@ async fn promote(options: &ArgMatches, target: Client, settings: Arc<Settings>) 
         let mut display = Display::new();
         promote::catch_up(mirror, |progress, obstacle| display.show(progress, Some(obstacle))).await?
     };
-    if let Some(url) = text(options, "schemas-to") {
-        schemas::end_import(url, &client_properties(options, "command-config")?).map_err(ToolExit::failed)?;
-        print_line("The schema registry accepts new schemas.");
-    }
     let promoted = promote::promote(&mut target, &topics, &settings).await;
     promoted
         .map_err(|failure| ToolExit::failed(format!("{failure}\nRun the command again to finish the promotion.")))?;
@@ -240,6 +236,16 @@ async fn promote(options: &ArgMatches, target: Client, settings: Arc<Settings>) 
         .for_each(|topic| print_line(format!("Promoted {}.", topic.name)));
     if topics.is_empty() {
         print_line("No chosen topic is a mirror, so there is nothing to promote.");
+    }
+    let Some(url) = text(options, "schemas-to") else {
+        return Ok(());
+    };
+    // The source's registry gives out ids for as long as any of its topics is written.
+    if promote::has_mirrors(&mut target, &topics).await? {
+        print_line("Other topics are still mirrors, so the registry stays in the mode IMPORT.");
+    } else {
+        schemas::end_import(url, &client_properties(options, "command-config")?).map_err(ToolExit::failed)?;
+        print_line("The schema registry accepts new schemas.");
     }
     Ok(())
 }
