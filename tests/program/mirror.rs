@@ -10,6 +10,7 @@ use crate::support::{Broker, Start, TestFolder, tool};
 use ottla_records::compress::Compression;
 use ottla_records::{BatchBuilder, BatchSpec};
 use ottla_types::ErrorCode;
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
@@ -103,12 +104,12 @@ fn only_its_mirror_writes_a_topic_until_the_promotion_and_never_after_it() {
     assert_eq!(early.end(&mut new.client, 5, false), 0);
     eventually(|| new.ask("transactions list").contains("CompleteAbort").then_some(()));
 
-    forgotten.signal(rustix::process::Signal::STOP);
+    forgotten.suspend();
     old.write("t", "last");
     ends_with(&old, &new, "status", 0, "The total lag is 1.");
     ends_with(&old, &new, "promote", 0, "Promoted t.");
     old.write("t", "too late");
-    forgotten.signal(rustix::process::Signal::CONT);
+    kill_process(Pid::from_child(&forgotten.child), Signal::CONT).unwrap();
     assert!(forgotten.child.wait().unwrap().success());
     new.write("t", "new");
     assert_eq!(
@@ -289,6 +290,8 @@ fn old_gaps_are_passed_unless_a_tombstone_was_missed() {
             (!offsets.contains(&0) && !offsets.contains(&2) && offsets.contains(&3) == value.is_some()).then_some(())
         });
     }
+    // That comes too late.
+    old.ask("configs --alter --topic deleted --add-config delete.retention.ms=9000000000000");
     let mirror = Mirror::start(&old, new.broker.port, "");
     mirror.until_printed("deleted-0 has stopped: Only the target has the record at offset 0");
     let end = old.client.offset_for("replaced", 0, -1).unwrap();
@@ -477,8 +480,10 @@ impl Mirror {
         }
     }
 
-    fn signal(&self, signal: rustix::process::Signal) {
-        rustix::process::kill_process(rustix::process::Pid::from_child(&self.child), signal).unwrap();
+    fn suspend(&self) {
+        let pid = Pid::from_child(&self.child);
+        kill_process(pid, Signal::STOP).unwrap();
+        waitpid(Some(pid), WaitOptions::UNTRACED).unwrap();
     }
 
     /// Returns the rest of that line.

@@ -13,14 +13,14 @@ use ottla_client::client::partitions::TopicPartition;
 use ottla_records::control::EndMarker;
 use ottla_records::{Batch, restored};
 use ottla_system::Instant;
-use ottla_types::{ErrorCode, Offset, ProducerId};
-use std::collections::{HashMap, VecDeque};
+use ottla_types::{ErrorCode, Offset, ProducerId, Timestamp};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::convert::identity;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::ops::{Range, RangeInclusive};
 
 /// Limit for a batch after decompression.
-const MAX_BATCH_BYTES: usize = 256 << 20;
+pub(crate) const MAX_BATCH_BYTES: usize = 256 << 20;
 /// The keys get a quarter of the memory, and each takes this much in its tables.
 const BYTES_PER_KEY: usize = 4 * 64;
 /// Retention and compaction go on during a comparison, and may force another attempt.
@@ -36,8 +36,11 @@ pub struct Compared {
     pub compacted: u64,
     /// The first difference that was found.
     pub difference: Option<String>,
-    /// The start of a transaction that is open in the target, and of which the source has no record left.
-    pub(crate) forgotten_transaction: Option<Offset>,
+    /// The first timestamp and offset of the oldest transaction that is open in the target, and of which the source has
+    /// no record left.
+    pub(crate) forgotten_transaction: Option<(Timestamp, Offset)>,
+    /// The tombstones beyond the copy whose values only the target still has.
+    pub(crate) awaited: BTreeSet<Offset>,
 }
 
 /// What is compared, and where.
@@ -81,6 +84,7 @@ impl Comparison<'_> {
         while let Some(first) = first_hash.filter(|_| compared.difference.is_none() && !compared.offsets.is_empty()) {
             let max_keys = (self.settings.memory / BYTES_PER_KEY).max(1);
             let mut pass = Pass::new(compared.offsets, first..=u64::MAX, max_keys, self.is_compacted);
+            pass.compared.awaited = compared.awaited;
             self.read_both(&mut pass).await?;
             first_hash = pass.hashes.end().checked_add(1);
             compared = pass.finish();
@@ -111,6 +115,7 @@ impl Comparison<'_> {
 #[derive(Clone, Copy, Debug)]
 struct Entry {
     offset: Offset,
+    timestamp: Timestamp,
     /// A hash of time, key, value and headers.
     content: u64,
     /// Set for transactions. It is the id in the target.
@@ -181,6 +186,7 @@ impl Reader {
             let headers = Vec::from_iter(record.headers());
             let entry = Entry {
                 offset: record.offset,
+                timestamp: record.timestamp,
                 content: hash((header.is_control(), record.timestamp, record.key, record.value, headers)),
                 producer: header
                     .is_transactional()
@@ -224,7 +230,7 @@ struct Pass {
 }
 
 struct Transaction {
-    first_offset: Offset,
+    first: (Timestamp, Offset),
     is_in_source: bool,
     /// Its records that are on one side only, by key.
     one_sided: HashMap<u64, Offset>,
@@ -255,7 +261,13 @@ impl Pass {
             self.note_forgotten_transactions();
         }
         match (entry.kind, entry.producer) {
-            (Kind::Value { key } | Kind::Tombstone { key }, _) => drop(self.unexplained.remove(&key)),
+            (Kind::Value { key }, _) => drop(self.unexplained.remove(&key)),
+            (Kind::Tombstone { key }, _) => {
+                let explained = self.unexplained.remove(&key);
+                self.compared
+                    .awaited
+                    .extend(explained.filter(|_| !is_copied).map(|_| offset));
+            }
             (Kind::Marker { commit }, Some(producer)) => self.end_transaction(producer, commit),
             _ => {}
         }
@@ -264,7 +276,7 @@ impl Pass {
         }
         if let Some(producer) = entry.producer.filter(|_| !matches!(entry.kind, Kind::Marker { .. })) {
             let begun = || Transaction {
-                first_offset: offset,
+                first: (entry.timestamp, offset),
                 is_in_source: false,
                 one_sided: HashMap::new(),
             };
@@ -313,7 +325,7 @@ impl Pass {
     /// A marker stays as long as any record of its transaction does. Without them, the next marker may be a later one.
     fn note_forgotten_transactions(&mut self) {
         let forgotten = self.open.values().filter(|transaction| !transaction.is_in_source);
-        let first = forgotten.map(|transaction| transaction.first_offset).min();
+        let first = forgotten.map(|transaction| transaction.first).min();
         self.compared.forgotten_transaction = self.compared.forgotten_transaction.or(first);
     }
 

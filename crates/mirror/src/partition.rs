@@ -5,16 +5,19 @@
 //! - **The source was truncated**, and has other records at the same offsets. So after each interruption, the next
 //!   fetch begins with the last batch of the copy, which must be the same.
 //! - **Compaction has removed a tombstone or a marker** for records that were copied earlier. That takes
-//!   `delete.retention.ms`, so only an old gap after a long time is suspect.
+//!   `delete.retention.ms`. So a gap is suspect unless this process has seen, within that time, that the copy needed no
+//!   tombstone from it.
 //!
 //! Compaction also changes batches in harmless ways. So in both cases a comparison of the records decides.
 
 use crate::calls::{Fetched, first_header};
+use crate::compare::MAX_BATCH_BYTES;
 use bytes::Bytes;
 use ottla_records::control::EndMarker;
 use ottla_records::header::MAGIC;
 use ottla_records::{Batch, BatchHeader, batches, restored};
 use ottla_types::{LeaderEpoch, Offset, Timestamp};
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 /// Without this, a copy could never pass a gap if `delete.retention.ms` is almost 0.
@@ -40,7 +43,7 @@ pub(crate) enum Phase {
 pub(crate) enum Suspicion {
     /// The last batch, which begins at this offset, is not the same in the source.
     OtherBatch(Offset),
-    OldGap,
+    Gap,
 }
 
 /// The state of one partition.
@@ -59,6 +62,8 @@ pub(crate) struct PartitionCopy {
     epoch: LeaderEpoch,
     /// Until this time, the source keeps all tombstones and markers for the records that were copied.
     safe_until: Timestamp,
+    /// The offsets of tombstones that may expire earlier, because compaction has already removed their values.
+    awaited: BTreeSet<Offset>,
     /// Since when all attempts have failed, and the last error.
     pub failure: Option<(Timestamp, String)>,
 }
@@ -116,6 +121,11 @@ impl PartitionCopy {
         }
     }
 
+    /// Call this if `delete.retention.ms` was lowered.
+    pub fn suspect_gaps(&mut self) {
+        self.safe_until = 0;
+    }
+
     pub fn failed(&mut self, error: String, now: Timestamp) {
         let since = self.failure.take().map_or(now, |(since, _)| since);
         self.failure = Some((since, error));
@@ -156,15 +166,8 @@ impl PartitionCopy {
             self.safe_until = renewed;
         }
         let is_safe = self.copied.is_empty() || now < self.safe_until;
-        // The records of a gap were written after the batch before it. A time in the future says nothing.
-        let is_recent = |last: BatchHeader| (now.saturating_sub(retention_ms)..=now).contains(&last.max_timestamp);
         let mut out = Vec::with_capacity(records.len());
-        let obstacle = self.convert(
-            records,
-            position,
-            |last| is_safe || last.is_some_and(is_recent),
-            &mut out,
-        );
+        let obstacle = self.convert(records, position, is_safe, &mut out);
         if self.copied.end == 0 && records.is_empty() && position > 0 && position == fetched.high_watermark {
             // All records are deleted, but new ones must continue at the same offset.
             restored::fill(&mut out, position - 1..position);
@@ -186,16 +189,9 @@ impl PartitionCopy {
         })
     }
 
-    /// Adds the batches from the offset `next` on to `out`, up to one that needs another phase. `may_skip` says whether
-    /// a gap after a batch is harmless.
-    fn convert(
-        &self,
-        records: &[u8],
-        mut next: Offset,
-        may_skip: impl Fn(Option<BatchHeader>) -> bool,
-        out: &mut Vec<u8>,
-    ) -> Option<Phase> {
-        let (mut last, mut rest) = (self.last, batches(records));
+    /// Adds the batches from the offset `next` on to `out`, up to one that needs another phase.
+    fn convert(&self, records: &[u8], mut next: Offset, is_safe: bool, out: &mut Vec<u8>) -> Option<Phase> {
+        let mut rest = batches(records);
         while let Some(batch) = rest.next() {
             let header = &batch.header;
             if self.copied.end == 0 && out.is_empty() {
@@ -205,16 +201,28 @@ impl PartitionCopy {
             if let Some(reason) = refusal(&batch, next) {
                 return Some(Phase::Stopped(reason));
             }
-            if (header.base_offset > next || header.count <= header.last_offset_delta) && !may_skip(last) {
-                return Some(Phase::Comparing(Suspicion::OldGap));
+            let has_gap = header.base_offset > next || header.count <= header.last_offset_delta;
+            if has_gap && (!is_safe || self.lacks_awaited(&batch, next)) {
+                return Some(Phase::Comparing(Suspicion::Gap));
             }
             if header.base_offset > next && !rest.confirms_gap(next, header, out.is_empty()) {
                 return None;
             }
-            last = Some(restored::push(out, next, &batch));
-            next = header.next_offset();
+            next = restored::push(out, next, &batch).next_offset();
         }
         old_format(&first_header(rest.rest())?).map(Phase::Stopped)
+    }
+
+    /// Whether an awaited tombstone is missing between the offset `next` and the end of this batch.
+    fn lacks_awaited(&self, batch: &Batch<'_>, next: Offset) -> bool {
+        let mut missing = self.awaited.range(next..batch.header.next_offset()).count();
+        if missing > 0 {
+            let _ = batch.for_each_record(MAX_BATCH_BYTES, |record| {
+                missing = missing.saturating_sub(self.awaited.contains(&record.offset).into());
+                true
+            });
+        }
+        missing > 0
     }
 
     /// Returns the new batches, once the source has shown the last one again.
@@ -233,6 +241,7 @@ impl PartitionCopy {
 
     pub fn appended(&mut self, batches: &NextBatches, copied: Range<Offset>) {
         (self.copied, self.last, self.safe_until) = (copied, Some(batches.last), batches.safe_until);
+        self.awaited = self.awaited.split_off(&self.copied.end);
         (self.phase, self.failure) = (Phase::Copying, None);
     }
 
@@ -243,8 +252,9 @@ impl PartitionCopy {
     }
 
     /// A comparison that began at `began_at` has found no difference.
-    pub fn is_equal(&mut self, retention_ms: i64, began_at: Timestamp, now: Timestamp) {
-        if self.phase == Phase::Comparing(Suspicion::OldGap) {
+    pub fn is_equal(&mut self, awaited: BTreeSet<Offset>, retention_ms: i64, began_at: Timestamp, now: Timestamp) {
+        if self.phase == Phase::Comparing(Suspicion::Gap) {
+            self.awaited = awaited;
             // The copier needs a moment to notice.
             self.safe_until = began_at.saturating_add(retention_ms).max(now + 2 * MIN_SAFE_MS);
         }

@@ -73,9 +73,10 @@ impl Shared {
                     .get(&name)
                     .filter(|known| known.source_id == source.id && known.target == target.as_target());
                 let partition = known.cloned().unwrap_or_else(|| new_partition(&name, source, target));
-                partition
-                    .retention_ms
-                    .store(source.configs.delete_retention_ms(), Ordering::Relaxed);
+                let retention_ms = source.configs.delete_retention_ms();
+                if partition.retention_ms.swap(retention_ms, Ordering::Relaxed) > retention_ms {
+                    partition.copy.lock().suspect_gaps();
+                }
                 partition
                     .is_compacted
                     .store(source.configs.is_compacted(), Ordering::Relaxed);

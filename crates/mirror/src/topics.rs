@@ -91,7 +91,9 @@ impl Pair {
             Pair::Promoting { .. } => Some(format!(
                 "{name} is being promoted. If that was interrupted, promote it again."
             )),
-            Pair::Writable => Some(format!("{name} is not copied: the target writes it itself.")),
+            Pair::Writable => Some(format!(
+                "{name} is writable in the target, so it is not copied any more."
+            )),
             Pair::Stopped(reason) => Some(format!("{name} has stopped: {reason}")),
         }
     }

@@ -13,6 +13,7 @@ fn log(words: &str) -> Vec<Option<Entry>> {
         };
         Some(Entry {
             offset,
+            timestamp: 0,
             content: hash(word),
             producer: word[1..].parse().ok(),
             kind,
@@ -64,7 +65,7 @@ fn a_record_may_be_missing_on_one_side_only_if_compaction_explains_it() {
 fn an_open_transaction_needs_a_record_in_the_source() {
     for (source, target, first) in [
         ("b . a1 a +1", "b c1 a1", None),
-        ("b . a +1", "b a1", Some(1)),
+        ("b . a +1", "b a1", Some((0, 1))),
         (". . a", "a1 +1", None),
     ] {
         assert_eq!(
@@ -86,4 +87,10 @@ fn with_little_memory_further_passes_check_all_keys() {
         let found = compare(&source(&later), &keys.join(" "), true, 2).0.difference.unwrap();
         assert!(found.contains(&format!("offset {offset},")), "{found}");
     }
+}
+
+#[test]
+fn a_tombstone_is_awaited_if_the_source_has_compacted_its_value_already() {
+    let (compared, _) = compare(". b . c! a! b! d", "a b c c!", true, 100);
+    assert_eq!((compared.difference, compared.awaited), (None, [4].into()));
 }

@@ -52,16 +52,17 @@ fn the_last_batch_is_fetched_again_after_a_start_an_error_or_an_election() {
 }
 
 #[test]
-fn a_gap_is_suspect_only_if_a_tombstone_could_have_expired_in_it() {
-    for (case, before_gap, is_passed) in [
-        ("recent", NOW - RETENTION_MS, true),
-        ("old", 0, false),
-        ("from the future", NOW + 1, false),
-    ] {
-        let mut copy = resumed(before_gap);
-        let appended = fetch(&mut copy, &[batch(4, before_gap), batch(9, NOW), batch(10, NOW)], NOW);
-        assert_eq!(appended == [5, 9, 10], is_passed, "{case}");
-        assert_eq!(copy.phase == Phase::Comparing(Suspicion::OldGap), !is_passed, "{case}");
+fn the_first_gap_after_a_start_is_suspect_and_so_is_one_with_an_awaited_tombstone() {
+    for (awaited, is_passed) in [(7, false), (9, true), (20, true)] {
+        let mut copy = resumed(NOW);
+        assert_eq!(fetch(&mut copy, &[batch(4, NOW), batch(9, NOW)], NOW), [0; 0]);
+        assert_eq!(copy.phase, Phase::Comparing(Suspicion::Gap));
+        copy.is_equal([awaited].into(), RETENTION_MS, NOW, NOW);
+        assert_eq!(
+            fetch(&mut copy, &[batch(9, NOW)], NOW) == [5, 9],
+            is_passed,
+            "{awaited}"
+        );
     }
 }
 
@@ -74,7 +75,7 @@ fn a_new_copy_and_a_compared_one_pass_old_gaps_for_as_long_as_tombstones_are_kep
     let later = NOW + RETENTION_MS;
     assert_eq!(fetch(&mut copy, &[batch(6, 0), batch(9, 0), batch(10, 0)], later), [6]);
     assert_eq!(fetch(&mut copy, &[batch(9, 0)], later), [0; 0]);
-    copy.is_equal(RETENTION_MS, later, later);
+    copy.is_equal(BTreeSet::new(), RETENTION_MS, later, later);
     assert_eq!(fetch(&mut copy, &[batch(9, 0)], later + RETENTION_MS - 1), [7, 9]);
 }
 
