@@ -139,12 +139,16 @@ class Cluster(Client):
                 node.settings["controller.quorum.bootstrap.servers"] = ",".join(voters.values())
                 node.format_options = as_voter if node.id in voters else "--no-initial-controllers"
 
+    def node_class(self, roles):
+        return Node
+
     def close(self):
         self._cleanup.close()
 
     def _add_node(self, kind, id, roles):
         settings = self.settings | (self.broker_settings if "broker" in roles else {})
-        node = Node(settings, kind, id=id, roles=roles, env=self.env, dir=self.dir and self.dir / f"node-{id}")
+        dir = self.dir and self.dir / f"node-{id}"
+        node = self.node_class(roles)(settings, kind, id=id, roles=roles, env=self.env, dir=dir)
         node.cluster_id = self.id
         node.kafka = self.kafka
         node.is_standalone = False
