@@ -1,6 +1,5 @@
 """Kafka Streams counts words, while its instances and the broker are killed."""
 
-import collections
 import re
 
 import pytest
@@ -10,6 +9,7 @@ from harness.settings import SHORT_GROUP_SESSIONS, with_minimum, write_propertie
 from support.groups import wait_until_settled
 from support.handover import SETTINGS, hand_over
 from support.outputs import rows
+from support.word_count import Text
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("kafka", "kcat")]
 
@@ -80,35 +80,6 @@ def test_the_demo_of_kafkas_documentation_counts_with_rocksdb(node, tmp_path):
     with Process("the demo").spawn(command, write_properties(tmp_path / "demo.properties", settings)) as demo:
         Text(node, "streams-plaintext-input", "streams-wordcount-output -s value=>q").write_and_verify()
         assert demo.stop() in (0, 143)
-
-
-class Text:
-    """Writes words to one topic, and expects their counts in another."""
-
-    def __init__(self, node, input, output):
-        self.node = node
-        self.input = input
-        self.output = output
-        self.expected = collections.Counter()
-        self.may_count_twice = False
-
-    def write(self):
-        lines = [" ".join(f"word{(line * 7 + n * n) % 23}" for n in range(5)) for line in range(300)]
-        self.expected.update(" ".join(lines).split())
-        self.node.produce(self.input, [f"{key}:{line}" for key, line in enumerate(lines)], "-K: -X partitioner=murmur2")
-
-    def counts(self):
-        latest = collections.Counter()
-        for word, count in map(str.split, self.node.consume(self.output, r"-f '%k %s\n'")):
-            # Otherwise an instance has started with an incomplete changelog.
-            assert int(count) > latest[word] or self.may_count_twice
-            latest[word] = int(count)
-        return latest
-
-    def write_and_verify(self):
-        self.write()
-        wait_for_value(lambda: self.expected - self.counts(), {})
-        assert self.counts() == self.expected or self.may_count_twice
 
 
 def active_tasks(node):
