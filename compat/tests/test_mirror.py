@@ -157,6 +157,7 @@ def start_load_with_history(source, enter, rng):
 
     for topic, options in TOPICS.items():
         source.create_topic(topic, f"--partitions {Load.PARTITIONS} {options}")
+    source.tool("configs --alter --topic table --add-config delete.retention.ms=100")
     if isinstance(source, ZooKeeperCluster):
         # Kafka 2.8 keeps the tombstones of its last clean segment (KAFKA-8522). The target refuses this size.
         source.tool("configs --alter --topic table --add-config segment.bytes=8000")
@@ -168,9 +169,7 @@ def start_load_with_history(source, enter, rng):
     load.wait_for_progress(10)
     raise_leader_epochs(source, "table", HIGH_EPOCH)
 
-    early = tombstones()
-    assert early
-    source.tool("configs --alter --topic table --add-config delete.retention.ms=100")
+    early = wait_until(tombstones, "there are tombstones")
     wait_until(lambda: not early & tombstones(), "the first tombstones are removed", interval=1)
     # From now on tombstones and markers must last, or the mirror could miss them.
     source.tool("configs --alter --topic table --delete-config delete.retention.ms")
