@@ -12,6 +12,7 @@ SIMULATIONS = [
     pytest.param("--seeds 4", "", id="seeds"),
     pytest.param("--quorum --from 3 --seeds 1", "--quorum", id="quorum"),
     pytest.param("--scenario forming --seeds 5", "--scenario forming --seeds 300", id="forming"),
+    pytest.param("--scenario mirrored-gaps --seeds 3", "--scenario mirrored-gaps --seeds 300", id="mirrored-gaps"),
     pytest.param("--flips --seeds 4", "--flips", id="flips"),
     pytest.param("--tiered --seeds 3", "--tiered --seeds 500", id="tiered"),
 ]

@@ -19,6 +19,9 @@ pub const TOPIC: i8 = 2;
 pub const BROKER: i8 = 4;
 pub const GROUP: i8 = 32;
 
+/// The operation that removes a config.
+const DELETE: i8 = 1;
+
 /// Sets one config, and retries until the cluster has accepted it.
 pub async fn set_config(resource_type: i8, resource_name: &str, name: &str, value: &str) {
     set_config_at(None, resource_type, resource_name, name, value).await;
@@ -26,12 +29,26 @@ pub async fn set_config(resource_type: i8, resource_name: &str, name: &str, valu
 
 /// Like `set_config`, through one broker if that is given.
 pub async fn set_config_at(broker: Option<i32>, resource_type: i8, resource_name: &str, name: &str, value: &str) {
-    let mut client = Client::new("admin", "");
     let config = AlterableConfig {
         name: name.into(),
         value: Some(value.into()),
         ..Default::default()
     };
+    alter(broker, resource_type, resource_name, config).await;
+}
+
+/// Removes one config of a topic, and retries until the cluster has accepted that.
+pub async fn delete_config(topic: &str, name: &str) {
+    let config = AlterableConfig {
+        name: name.into(),
+        config_operation: DELETE,
+        value: None,
+    };
+    alter(None, TOPIC, topic, config).await;
+}
+
+async fn alter(broker: Option<i32>, resource_type: i8, resource_name: &str, config: AlterableConfig) {
+    let mut client = Client::new("admin", "");
     let request = IncrementalAlterConfigsRequest {
         resources: vec![AlterConfigsResource {
             resource_type,

@@ -296,6 +296,16 @@ impl Faults {
         self.back(node).await;
     }
 
+    /// Replaces the disk of the weak broker with an empty one, if others have its records, and starts it at once.
+    pub async fn lose_disk(&self) {
+        self.halt(self.weak).await;
+        if self.may_lose_records(self.weak).await {
+            let done = Damage::EmptyDisk.happen(&self.cluster, self.weak, &self.history);
+            done.expect("the folder of a node that does not run");
+        }
+        self.cluster.start(self.weak);
+    }
+
     /// Stops a node cleanly or kills it.
     async fn halt(&self, node: HostId) {
         if random::once_in(2) {

@@ -29,6 +29,7 @@ mod history;
 mod late;
 mod log_dirs;
 mod members;
+mod mirror;
 mod quorum_checks;
 mod randomness;
 mod readers;

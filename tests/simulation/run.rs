@@ -607,7 +607,7 @@ async fn judge(history: &Arc<History>, transactions: &[(String, Vec<Written>)]) 
 }
 
 /// Restarts nodes that exited by themselves.
-async fn supervise(cluster: Arc<Cluster>, history: Arc<History>) {
+pub async fn supervise(cluster: Arc<Cluster>, history: Arc<History>) {
     loop {
         for (node, why) in cluster.restart_ended().await {
             history.note(format_args!("{node} had ended: {why}"));
@@ -621,7 +621,7 @@ async fn supervise(cluster: Arc<Cluster>, history: Arc<History>) {
 }
 
 /// Flushes changed files of random nodes at random times, as an operating system does.
-async fn write_back(cluster: Arc<Cluster>) {
+pub async fn write_back(cluster: Arc<Cluster>) {
     loop {
         sleep(Duration::from_millis(100) + Focus::of_this_run().pause_up_to(2_000)).await;
         let nodes = nodes();

@@ -99,6 +99,7 @@ const RULES_OF_SCENARIOS: &[(&str, &str)] = &[
     ("FlushCuts", "replaced-record"),
     ("RegisterFirst", "early-coordinator"),
     ("CopyCompacted", "marker-compacted-away"),
+    ("AcceptMirroredGaps", "mirrored-gaps"),
     ("CheckEmptyLogs", "start-above-leader"),
     ("KeepUncopied", "store-hangs"),
     ("RemoveUnfinishedCopies", "copy-is-interrupted"),

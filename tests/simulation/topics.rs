@@ -2,6 +2,7 @@
 
 use crate::client::Client;
 use crate::cluster::brokers;
+use crate::mirror::SOURCE;
 use crate::tier;
 use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use ottla_messages::create_topics_response::CreateTopicsResponse;
@@ -101,6 +102,28 @@ pub static LONG: Topic = Topic {
 };
 
 pub static ALL: [&Topic; 4] = [&NUMBERS, &LATEST, &PARTS, &BRIEF];
+
+/// Only a mirror can write to these, and only one scenario creates them.
+pub static MIRRORED: [&Topic; 2] = [
+    &Topic {
+        name: "mirrored-latest",
+        partitions: 2,
+        keeping: Keeping::LatestOfKey,
+        largest: 2_000,
+        configs: &[
+            ("ottla.mirror.source", SOURCE),
+            ("cleanup.policy", "compact"),
+            ("internal.segment.bytes", "2000"),
+        ],
+    },
+    &Topic {
+        name: "mirrored-all",
+        partitions: 2,
+        keeping: Keeping::Everything,
+        largest: 4_000,
+        configs: &[("ottla.mirror.source", SOURCE), ("internal.segment.bytes", "4000")],
+    },
+];
 
 /// Internal topics, which the brokers create.
 pub const INTERNAL: [&str; 3] = ["__consumer_offsets", "__transaction_state", SHARE_STATES];

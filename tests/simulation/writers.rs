@@ -261,7 +261,7 @@ pub async fn produced(
     topic.partition_responses.into_iter().next()
 }
 
-fn request(topic: &Topic, batches: impl IntoIterator<Item = (i32, Bytes)>) -> ProduceRequest {
+pub fn request(topic: &Topic, batches: impl IntoIterator<Item = (i32, Bytes)>) -> ProduceRequest {
     let partitions = batches.into_iter().map(|(index, batch)| PartitionProduceData {
         index,
         records: Some(Records::Bytes(batch)),

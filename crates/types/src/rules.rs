@@ -65,6 +65,8 @@ pub enum Rule {
     RegisterFirst,
     /// A follower copies a compacted log again if the leader may have removed tombstones or markers that it never got.
     CopyCompacted,
+    /// A follower accepts batches that lack records if they were never committed, as a mirror writes them.
+    AcceptMirroredGaps,
     /// A replica with an empty log counts as in sync only if the log begins where the leader's does.
     CheckEmptyLogs,
     /// A follower drops uncommitted records that cannot be compared with the leader's, because that has deleted its own.

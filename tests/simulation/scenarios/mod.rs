@@ -12,6 +12,7 @@ mod idle_disks;
 mod kills;
 mod late_requests;
 mod lost_markers;
+mod mirrored_gaps;
 mod moves;
 mod only_replicas;
 mod outage;
@@ -116,6 +117,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         idle_disks::ALL,
         kills::ALL,
         lost_markers::ALL,
+        mirrored_gaps::ALL,
         moves::ALL,
         late_requests::ALL,
         outdated_configs::ALL,

@@ -185,6 +185,7 @@ impl Fetched {
             header.base_offset == state.log.end_offset()
                 && header.base_offset >= self.high_watermark
                 && is_past_earlier_leaders
+                && is_switched_on(Rule::AcceptMirroredGaps)
         })
     }
 }
