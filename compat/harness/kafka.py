@@ -86,9 +86,12 @@ class Kafka:
         if str(main).endswith(".java"):
             class_path = compile_java(class_path, Path(main))
             main = Path(main).stem
-        tuning = arguments(os.environ.get("KAFKA_HEAP_OPTS", heap), JVM_OPTIONS, os.environ.get("KAFKA_OPTS", ""))
-        logging = [f"-Dlog4j2.configurationFile={HERE}/log4j2.properties", f"-Dlog.level={log_level}"]
-        return [jdk("java"), *tuning, *logging, *options, "-cp", class_path, main]
+        return self._jvm(class_path, main, heap, log_level, options)
+
+    def mirror_maker(self, config_file):
+        """The command that runs MirrorMaker 2, with the heap of connect-mirror-maker.sh."""
+        class_path = self.jars() + ":" + maven_jars(f"{self.version}-mirror", *self._artifacts("connect-mirror"))
+        return [*self._jvm(class_path, "org.apache.kafka.connect.mirror.MirrorMaker", "-Xms256M -Xmx2G"), config_file]
 
     def tool(self, name):
         """The command that runs a tool in a JVM of its own."""
@@ -103,6 +106,11 @@ class Kafka:
     def program(self, name, *args, apps=False):
         """Starts clients/programs/NAME.java."""
         return Program(name).spawn(self.java(PROGRAMS / f"{name}.java", apps=apps), args)
+
+    def _jvm(self, class_path, main, heap, log_level="WARN", options=()):
+        tuning = arguments(os.environ.get("KAFKA_HEAP_OPTS", heap), JVM_OPTIONS, os.environ.get("KAFKA_OPTS", ""))
+        logging = [f"-Dlog4j2.configurationFile={HERE}/log4j2.properties", f"-Dlog.level={log_level}"]
+        return [jdk("java"), *tuning, *logging, *options, "-cp", class_path, main]
 
     def _artifacts(self, *names):
         return [f"org.apache.kafka:{name}:{self.version}" for name in names]

@@ -12,6 +12,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.needs("kcat")]
 MODULES = sorted(file.stem for file in ROOT.glob("bench/workloads/[a-z]*.py"))
 NEEDS = dict(
     maintenance=["kafka"],
+    mirror=["kafka"],
     outages=["root", "ip"],
     startup=["go"],
     tiered=["weed"],
