@@ -74,7 +74,7 @@ async fn mirror_and_promote(stage: &Stage) {
     }
     mirrors.shutdown().await;
     if timeout(3 * TIMEOUT, judge_and_promote(stage, &topics)).await.is_err() {
-        stage.history.waited_for("the copies cannot be read or promoted");
+        stage.history.waited_for("the copies are not compacted or promoted");
     }
 }
 
@@ -228,14 +228,19 @@ async fn judge_and_promote(stage: &Stage, topics: &Topics) {
 async fn judge(stage: &Stage, topic: &Mirrored, partition: Partition) {
     let history = &stage.history;
     let start = earliest(&mut Client::new("judge", topic.topic.name), partition).await;
-    let copy = read_all(partition, history).await;
-    let source = topic.source(partition.index);
-    if start != source.start {
-        return history.wrong(format_args!("{partition} begins at {start}, not at {}", source.start));
+    let expected = topic.source(partition.index).start;
+    if start != expected {
+        return history.wrong(format_args!("{partition} begins at {start}, not at {expected}"));
     }
-    let compacted = source.judge(partition, &copy, history);
-    if compacted == 0 && partition == MIRRORED[0].partition(0) {
-        history.wrong(format_args!("{partition} was never compacted"));
+    loop {
+        let copy = read_all(partition, history).await;
+        let compacted = topic.source(partition.index).judge(partition, &copy, history);
+        if compacted > 0 || partition != MIRRORED[0].partition(0) {
+            return;
+        }
+        // A cleaner that has met a full disk tries again after a minute.
+        history.note(format_args!("{partition} is not compacted yet"));
+        sleep(Duration::from_secs(10)).await;
     }
 }
 
