@@ -73,7 +73,7 @@ def ottla_mirror(source, target, topic, _directory):
 
 def mirror_maker(source, target, topic, directory, tuning):
     """It copies only records, in one direction."""
-    internal_topics = ["config.storage", "offset.storage", "status.storage", "offset-syncs.topic"]
+    internal_topics = ["config.storage", "offset.storage", "status.storage", "offset-syncs.topic", "heartbeats.topic"]
     settings = {
         "clusters": "old,new",
         "old.bootstrap.servers": source.bootstrap,
@@ -85,6 +85,7 @@ def mirror_maker(source, target, topic, directory, tuning):
         # Otherwise the copy would not be compressed.
         "new.producer.compression.type": topic,
         # Scanning all jars for plugins would take longer than the copy, and raise the peak memory.
+        "plugin.discovery": "service_load",
         "new.plugin.discovery": "service_load",
         "offset-syncs.topic.location": "target",
         "emit.heartbeats.enabled": "false",
