@@ -353,6 +353,7 @@ fn a_mirror_needs_only_to_read_the_source_and_copies_acls_on_request() {
         old.client.allow("ANONYMOUS", operation, (2, "t"));
         ends_with(&old, &new, "check", code, text);
     }
+    ends_with(&old, &new, "check --schemas-to 127.0.0.1:1", 1, "Problem: ");
     let mirror = Mirror::start(&old, new.broker.port, "");
     until_same(&mut old, &mut new, "t", 0);
     drop(mirror);

@@ -66,6 +66,10 @@ pub fn importer(source: (&str, &Properties), target: (&str, &Properties)) -> Res
     Ok(Box::new(move || target.import_from(&source)))
 }
 
+pub fn check(urls: &str, given: &Properties) -> Result<(), String> {
+    open(urls, given)?.check()
+}
+
 pub fn end_import(urls: &str, given: &Properties) -> Result<(), String> {
     open(urls, given)?.end_import()
 }
@@ -90,6 +94,10 @@ impl NoRegistry {
     }
 
     fn import_from(&self, _: &NoRegistry) -> Result<Vec<String>, String> {
+        match *self {}
+    }
+
+    fn check(&self) -> Result<(), String> {
         match *self {}
     }
 

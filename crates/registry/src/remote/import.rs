@@ -75,6 +75,11 @@ impl RemoteRegistry {
         conflict.map_or(Ok(messages), Err)
     }
 
+    /// Fails if the registry cannot be reached, or refuses the login.
+    pub fn check(&self) -> Result<()> {
+        self.call("GET", "/subjects?limit=1", None).map(drop)
+    }
+
     /// Lets clients register schemas.
     pub fn end_import(&self) -> Result<()> {
         self.call("PUT", "/mode", Some(&json!({"mode": "READWRITE"}))).map(drop)

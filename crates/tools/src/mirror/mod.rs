@@ -128,7 +128,7 @@ pub fn run(arguments: &[OsString]) -> ExitCode {
         }
         let (source, target) = (&mut Leaders::new(source), &mut Leaders::new(target));
         match name {
-            "check" => report::check(&Check::new(source, target, &settings).await?),
+            "check" => check(options, Check::new(source, target, &settings).await?),
             "status" => report::status(
                 &Status::new(source, target, &settings).await?,
                 text(options, "output") == Some("json"),
@@ -185,6 +185,18 @@ fn settings(options: &ArgMatches) -> Result<Settings, ToolExit> {
         memory: size("memory").unwrap_or_default() as usize,
         messages: Messages::new(|message| print_error(message)),
     })
+}
+
+/// Adds the schema registries to the findings, and prints all.
+fn check(options: &ArgMatches, mut check: Check) -> Result<(), ToolExit> {
+    for (url, config) in [("schemas-from", "from-config"), ("schemas-to", "command-config")] {
+        if let Some(url) = text(options, url) {
+            check
+                .problems
+                .extend(schemas::check(url, &client_properties(options, config)?).err());
+        }
+    }
+    report::check(&check)
 }
 
 async fn copy(options: &ArgMatches, source: Client, target: Client, settings: Arc<Settings>) -> Result<(), ToolExit> {
