@@ -36,10 +36,10 @@ pub struct Compared {
     pub compacted: u64,
     /// The first difference that was found.
     pub difference: Option<String>,
-    /// The first timestamp and offset of the oldest transaction that is open in the target, and of which the source has
-    /// no record left.
+    /// A transaction that is open in the target, and whose outcome is in doubt: the source has none of its records left,
+    /// so the producer's next marker may belong to a later one. With a time before it began, and its first offset.
     pub(crate) forgotten_transaction: Option<(Timestamp, Offset)>,
-    /// The tombstones beyond the copy whose values only the target still has.
+    /// The tombstones and markers beyond the copy that end records which only the target still has.
     pub(crate) awaited: BTreeSet<Offset>,
 }
 
@@ -227,6 +227,8 @@ struct Pass {
     unexplained: HashMap<u64, (Offset, bool)>,
     /// The transactions that have begun below the end of the copy, and have not ended yet.
     open: HashMap<ProducerId, Transaction>,
+    /// Brokers set the times of markers, so they tell more than those of records.
+    last_marker_at: Timestamp,
 }
 
 struct Transaction {
@@ -248,6 +250,7 @@ impl Pass {
             max_keys,
             unexplained: HashMap::new(),
             open: HashMap::new(),
+            last_marker_at: Timestamp::MIN,
         }
     }
 
@@ -257,9 +260,6 @@ impl Pass {
             return true;
         };
         let is_copied = offset < self.compared.offsets.end;
-        if !is_copied {
-            self.note_forgotten_transactions();
-        }
         match (entry.kind, entry.producer) {
             (Kind::Value { key }, _) => drop(self.unexplained.remove(&key)),
             (Kind::Tombstone { key }, _) => {
@@ -268,15 +268,15 @@ impl Pass {
                     .awaited
                     .extend(explained.filter(|_| !is_copied).map(|_| offset));
             }
-            (Kind::Marker { commit }, Some(producer)) => self.end_transaction(producer, commit),
+            (Kind::Marker { commit }, Some(producer)) => self.end_transaction(producer, commit, &entry),
             _ => {}
         }
         if !is_copied {
-            return !self.unexplained.is_empty();
+            return !self.unexplained.is_empty() || self.open.values().any(|transaction| !transaction.is_in_source);
         }
         if let Some(producer) = entry.producer.filter(|_| !matches!(entry.kind, Kind::Marker { .. })) {
             let begun = || Transaction {
-                first: (entry.timestamp, offset),
+                first: (entry.timestamp.max(self.last_marker_at), offset),
                 is_in_source: false,
                 one_sided: HashMap::new(),
             };
@@ -309,9 +309,17 @@ impl Pass {
         }
     }
 
-    fn end_transaction(&mut self, producer: ProducerId, commit: bool) {
-        let aborted = self.open.remove(&producer).filter(|_| !commit);
-        for (key, offset) in aborted.into_iter().flat_map(|transaction| transaction.one_sided) {
+    fn end_transaction(&mut self, producer: ProducerId, commit: bool, marker: &Entry) {
+        self.last_marker_at = marker.timestamp;
+        let Some(transaction) = self.open.remove(&producer) else {
+            return;
+        };
+        if marker.offset >= self.compared.offsets.end && !transaction.is_in_source {
+            self.compared.awaited.insert(marker.offset);
+            // An abort hides records that the source does not have either.
+            self.forget(commit.then_some(transaction.first));
+        }
+        for (key, offset) in transaction.one_sided.into_iter().filter(|_| !commit) {
             if self
                 .unexplained
                 .get(&key)
@@ -322,15 +330,17 @@ impl Pass {
         }
     }
 
-    /// A marker stays as long as any record of its transaction does. Without them, the next marker may be a later one.
-    fn note_forgotten_transactions(&mut self) {
-        let forgotten = self.open.values().filter(|transaction| !transaction.is_in_source);
-        let first = forgotten.map(|transaction| transaction.first).min();
-        self.compared.forgotten_transaction = self.compared.forgotten_transaction.or(first);
+    fn forget(&mut self, transaction: Option<(Timestamp, Offset)>) {
+        self.compared.forgotten_transaction = self.compared.forgotten_transaction.into_iter().chain(transaction).min();
     }
 
     fn finish(mut self) -> Compared {
-        self.note_forgotten_transactions();
+        let without_marker = self.open.values().filter(|transaction| !transaction.is_in_source);
+        self.forget(
+            without_marker
+                .map(|transaction| (Timestamp::MIN, transaction.first.1))
+                .min(),
+        );
         let first = self.unexplained.values().min();
         let unexplained =
             first.map(|&(offset, is_in_target)| one_sided(offset, is_in_target) + ", and no later record has its key.");

@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 /// Without this, a copy could never pass a gap if `delete.retention.ms` is almost 0.
-const MIN_SAFE_MS: i64 = 1_000;
+const MIN_SAFE_MS: i64 = 2_000;
 
 pub(crate) const TRUNCATED: &str = "The source was truncated or created again.";
 pub(crate) const COPY_AGAIN: &str = "To copy the topic again, delete it in the target.";
@@ -62,8 +62,10 @@ pub(crate) struct PartitionCopy {
     epoch: LeaderEpoch,
     /// Until this time, the source keeps all tombstones and markers for the records that were copied.
     safe_until: Timestamp,
-    /// The offsets of tombstones that may expire earlier, because compaction has already removed their values.
+    /// The offsets of those that may expire earlier, because compaction has already removed the records that they end.
     awaited: BTreeSet<Offset>,
+    /// Whether no records have come since the last comparison.
+    is_just_compared: bool,
     /// Since when all attempts have failed, and the last error.
     pub failure: Option<(Timestamp, String)>,
 }
@@ -165,6 +167,9 @@ impl PartitionCopy {
         if self.copied.is_empty() {
             self.safe_until = renewed;
         }
+        if !records.is_empty() && std::mem::take(&mut self.is_just_compared) {
+            self.safe_until = self.safe_until.max(now + MIN_SAFE_MS);
+        }
         let is_safe = self.copied.is_empty() || now < self.safe_until;
         let mut out = Vec::with_capacity(records.len());
         let obstacle = self.convert(records, position, is_safe, &mut out);
@@ -213,7 +218,7 @@ impl PartitionCopy {
         old_format(&first_header(rest.rest())?).map(Phase::Stopped)
     }
 
-    /// Whether an awaited tombstone is missing between the offset `next` and the end of this batch.
+    /// Whether an awaited record is missing between the offset `next` and the end of this batch.
     fn lacks_awaited(&self, batch: &Batch<'_>, next: Offset) -> bool {
         let mut missing = self.awaited.range(next..batch.header.next_offset()).count();
         if missing > 0 {
@@ -252,11 +257,10 @@ impl PartitionCopy {
     }
 
     /// A comparison that began at `began_at` has found no difference.
-    pub fn is_equal(&mut self, awaited: BTreeSet<Offset>, retention_ms: i64, began_at: Timestamp, now: Timestamp) {
+    pub fn is_equal(&mut self, awaited: BTreeSet<Offset>, retention_ms: i64, began_at: Timestamp) {
         if self.phase == Phase::Comparing(Suspicion::Gap) {
             self.awaited = awaited;
-            // The copier needs a moment to notice.
-            self.safe_until = began_at.saturating_add(retention_ms).max(now + 2 * MIN_SAFE_MS);
+            (self.safe_until, self.is_just_compared) = (began_at.saturating_add(retention_ms), true);
         }
         (self.phase, self.failure) = (Phase::Copying, None);
     }

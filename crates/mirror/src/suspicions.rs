@@ -36,7 +36,7 @@ pub(crate) async fn compare_in_turn(shared: Arc<Shared>, source: Client, target:
                 difference: Some(reason),
                 ..
             }) => copy.phase = Phase::Stopped(reason),
-            Ok(Compared { awaited, .. }) => copy.is_equal(awaited, partition.retention_ms(), began_at, date()),
+            Ok(Compared { awaited, .. }) => copy.is_equal(awaited, partition.retention_ms(), began_at),
             Err(failure) if failure.code == ErrorCode::CorruptMessage => {
                 copy.phase = Phase::Stopped(failure.to_string())
             }

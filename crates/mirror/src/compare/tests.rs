@@ -63,16 +63,16 @@ fn a_record_may_be_missing_on_one_side_only_if_compaction_explains_it() {
 
 #[test]
 fn an_open_transaction_needs_a_record_in_the_source() {
-    for (source, target, first) in [
-        ("b . a1 a +1", "b c1 a1", None),
-        ("b . a +1", "b a1", Some((0, 1))),
-        (". . a", "a1 +1", None),
+    for (source, target, forgotten, awaited) in [
+        ("b . a1 a +1", "b c1 a1", None, None),
+        ("b . a +1", "b a1", Some((0, 1)), Some(3)),
+        ("b . a c -1", "b a1", None, Some(4)),
+        ("b . a", "b a1", Some((Timestamp::MIN, 1)), None),
+        (". . a", "a1 +1", None, None),
     ] {
-        assert_eq!(
-            compare(source, target, true, 100).0.forgotten_transaction,
-            first,
-            "{source} / {target}"
-        );
+        let (compared, _) = compare(source, target, true, 100);
+        let found = (compared.forgotten_transaction, compared.awaited.first().copied());
+        assert_eq!(found, (forgotten, awaited), "{source} / {target}");
     }
 }
 

@@ -57,7 +57,7 @@ fn the_first_gap_after_a_start_is_suspect_and_so_is_one_with_an_awaited_tombston
         let mut copy = resumed(NOW);
         assert_eq!(fetch(&mut copy, &[batch(4, NOW), batch(9, NOW)], NOW), [0; 0]);
         assert_eq!(copy.phase, Phase::Comparing(Suspicion::Gap));
-        copy.is_equal([awaited].into(), RETENTION_MS, NOW, NOW);
+        copy.is_equal([awaited].into(), RETENTION_MS, NOW);
         assert_eq!(
             fetch(&mut copy, &[batch(9, NOW)], NOW) == [5, 9],
             is_passed,
@@ -75,8 +75,17 @@ fn a_new_copy_and_a_compared_one_pass_old_gaps_for_as_long_as_tombstones_are_kep
     let later = NOW + RETENTION_MS;
     assert_eq!(fetch(&mut copy, &[batch(6, 0), batch(9, 0), batch(10, 0)], later), [6]);
     assert_eq!(fetch(&mut copy, &[batch(9, 0)], later), [0; 0]);
-    copy.is_equal(BTreeSet::new(), RETENTION_MS, later, later);
+    copy.is_equal(BTreeSet::new(), RETENTION_MS, later);
     assert_eq!(fetch(&mut copy, &[batch(9, 0)], later + RETENTION_MS - 1), [7, 9]);
+}
+
+#[test]
+fn a_copy_advances_after_a_comparison_however_long_its_fetch_has_waited() {
+    let mut copy = resumed(0);
+    assert_eq!(fetch(&mut copy, &[batch(4, 0), batch(9, 0)], NOW), [0; 0]);
+    copy.is_equal(BTreeSet::new(), 0, NOW);
+    assert_eq!(fetch(&mut copy, &[batch(9, 0)], 2 * NOW), [5, 9]);
+    assert_eq!(fetch(&mut copy, &[batch(15, 0)], 3 * NOW), [0; 0]);
 }
 
 #[test]
