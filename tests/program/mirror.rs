@@ -337,6 +337,7 @@ fn a_mirror_needs_only_to_read_the_source_and_copies_acls_on_request() {
     let secured = [
         ("authorizer.class.name", AUTHORIZER),
         ("allow.everyone.if.no.acl.found", "true"),
+        ("super.users", "User:admin"),
     ];
     let (mut old, mut new) = (Node::start(&secured), Node::start(&secured));
     old.create("t", &[FOREVER]);

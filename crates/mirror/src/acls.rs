@@ -42,11 +42,11 @@ pub(crate) async fn missing(
     let present: HashSet<_> = present.iter().map(key).collect();
     let mut wanted = describe(source).await.map_err(|failure| in_the("source", &failure))?;
     wanted.retain(|acl| !present.contains(&key(acl)));
-    if !has_cluster_acl && wanted.iter().any(is_of_cluster) && !has_super_users(target).await {
+    if !has_cluster_acl && wanted.iter().any(is_of_cluster) && may_allow_everyone(target).await {
         wanted.retain(|acl| !is_of_cluster(acl));
         messages.once(
-            "The ACLs of the cluster itself are not copied: the first one would lock out the target's brokers. Make \
-             them super users, or give them and the mirror an ACL for the cluster."
+            "The ACLs of the cluster itself are not copied, because the first one could lock out the target's brokers. \
+             They follow once you have given the brokers and the mirror an ACL for the target's cluster."
                 .into(),
         );
     }
@@ -75,10 +75,10 @@ fn is_of_cluster(acl: &AclCreation) -> bool {
     acl.resource_type == CLUSTER
 }
 
-/// A broker hides the value of this key, but tells that it is set.
-async fn has_super_users(client: &mut Client) -> bool {
+/// Whether the brokers may owe their rights to the lack of ACLs. A broker tells only whether the key is set.
+async fn may_allow_everyone(client: &mut Client) -> bool {
     let Some(&(broker, _)) = client.known().first() else {
-        return false;
+        return true;
     };
     let request = DescribeConfigsRequest {
         resources: vec![DescribeConfigsResource {
@@ -89,11 +89,16 @@ async fn has_super_users(client: &mut Client) -> bool {
         ..DescribeConfigsRequest::default()
     };
     let response: Result<DescribeConfigsResponse, _> = client.ask("describeConfigs", To::Node(broker), &request).await;
-    let mut configs = response
-        .iter()
-        .flat_map(|response| &response.results)
-        .flat_map(|result| &result.configs);
-    configs.any(|config| config.name == "super.users")
+    let configs = response
+        .ok()
+        .and_then(|mut response| response.results.pop())
+        .filter(|result| result.error_code == 0);
+    configs.is_none_or(|result| {
+        result
+            .configs
+            .iter()
+            .any(|config| config.name == "allow.everyone.if.no.acl.found")
+    })
 }
 
 async fn describe(client: &mut Client) -> Result<Vec<AclCreation>, ClientError> {
