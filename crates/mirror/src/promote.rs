@@ -13,7 +13,7 @@ use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_system::Instant;
 use ottla_types::{ErrorCode, Offset};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -160,13 +160,6 @@ pub async fn mirrors(target: &mut Leaders, settings: &Settings) -> Result<Vec<To
     let mut topics: Vec<_> = topics.into_values().collect::<Result<_, _>>()?;
     topics.retain(|topic| topic.mirror_source().is_some());
     Ok(topics)
-}
-
-/// Whether the target has any mirror besides these, which a broker may still show as mirrors.
-pub async fn has_mirrors(target: &mut Leaders, promoted: &[Topic]) -> Result<bool, ClientError> {
-    let promoted = BTreeSet::from_iter(promoted.iter().map(|topic| topic.name.as_str()));
-    let (_, topics) = topics::describe(&mut target.client, |name| !promoted.contains(name)).await?;
-    Ok(topics.values().flatten().any(|topic| topic.mirror_source().is_some()))
 }
 
 /// Shuts out all mirrors, aborts the transactions that they have left open, and lets producers in.

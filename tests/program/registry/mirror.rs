@@ -19,6 +19,7 @@ fn schemas_keep_their_ids_versions_references_and_levels() {
         );
     }
     source.register("again-value", &schema("old"));
+    source.register("again-value", &schema("b"));
     let ids = ["a", "b", "c"].map(|field| source.register("z-value", &schema(field)));
     source.call("DELETE /subjects/z-value/versions/1?permanent=false", &Value::Null);
     source.call("PUT /config/z-value", &json!({"compatibility": "FULL"}));
@@ -35,17 +36,9 @@ fn schemas_keep_their_ids_versions_references_and_levels() {
             old.port, new.port, source.port, target.port
         ))
     };
-    let mirrored = [("ottla.mirror.source", "another-cluster")];
-    assert_eq!(
-        Client::connect(new.address())
-            .unwrap()
-            .create_topic("v", 1, &mirrored)
-            .unwrap(),
-        0
-    );
     let ran = promote("--topics t");
     assert!(
-        ran.code == Some(0) && ran.errors.contains("Copied 5 version(s)"),
+        ran.code == Some(0) && ran.errors.contains("Copied 6 version(s)"),
         "{ran:?}"
     );
     let by_id = ids.iter().chain([&last]).map(|id| format!("/schemas/ids/{id}"));
@@ -76,6 +69,8 @@ fn schemas_keep_their_ids_versions_references_and_levels() {
     };
     delete(&source);
     let last = source.register("again-value", &schema("new"));
+    // This one keeps its id, because another subject has it, too.
+    source.register("again-value", &schema("b"));
     let ran = promote("");
     assert!(
         ran.code == Some(1) && ran.errors.contains("again-value has another id"),
@@ -83,7 +78,6 @@ fn schemas_keep_their_ids_versions_references_and_levels() {
     );
     delete(&target);
     assert_eq!(promote("").code, Some(0));
-    assert_eq!(promote("--force").code, Some(0));
     assert_eq!(target.get("/subjects/again-value/versions/1")["id"], last);
     assert!(target.register("new-value", &schema("d")) > last);
 

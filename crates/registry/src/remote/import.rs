@@ -35,15 +35,12 @@ impl RemoteRegistry {
             let name = percent::encode(subject);
             let path = format!("/subjects/{name}/versions");
             let (all, present) = (source.versions(&path, true)?, self.versions(&path, true)?);
-            if let Some(version) = all.intersection(&present).last() {
-                let path = format!("{path}/{version}?deleted=true");
-                if source.call("GET", &path, None)?["id"] != self.call("GET", &path, None)?["id"] {
-                    conflict = Some(format!(
-                        "Version {version} of {subject} has another id in the target. If the source has registered it \
-                         anew, delete the subject permanently in the target."
-                    ));
-                    continue;
-                }
+            if let Some(version) = self.first_with_other_id(source, &path, &all & &present)? {
+                conflict = Some(format!(
+                    "Version {version} of {subject} has another id in the target. If the source has registered it \
+                     anew, delete the subject permanently in the target."
+                ));
+                continue;
             }
             for version in all.difference(&present) {
                 missing.push((
@@ -100,6 +97,16 @@ impl RemoteRegistry {
                 Some(_) => {}
             }
         }
+    }
+
+    fn first_with_other_id(&self, source: &RemoteRegistry, path: &str, versions: BTreeSet<i64>) -> Result<Option<i64>> {
+        for version in versions {
+            let path = format!("{path}/{version}?deleted=true");
+            if source.call("GET", &path, None)?["id"] != self.call("GET", &path, None)?["id"] {
+                return Ok(Some(version));
+            }
+        }
+        Ok(None)
     }
 
     fn copy_level(&self, source: &RemoteRegistry, path: &str) -> Result<()> {

@@ -7,6 +7,7 @@ use crate::balance::parse_size;
 use crate::exit::ToolExit;
 use crate::own_options::{connection, flag, option, text};
 use crate::{Bootstrap, connect, print_error, print_line, properties, run_to_end, schemas};
+use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use ottla_client::client::{Client, diagnostics};
 use ottla_config::Properties;
@@ -253,8 +254,11 @@ async fn promote(options: &ArgMatches, target: Client, settings: Arc<Settings>) 
         return Ok(());
     };
     // The source's registry gives out ids for as long as any of its topics is written.
-    if promote::has_mirrors(&mut target, &topics).await? {
-        print_line("Other topics are still mirrors, so the registry stays in the mode IMPORT.");
+    if options.value_source("topics") == Some(ValueSource::CommandLine) || options.contains_id("exclude") {
+        print_line(
+            "Other topics may follow, so the registry stays in the mode IMPORT. After the last one, set its mode to \
+             READWRITE.",
+        );
     } else {
         schemas::end_import(url, &client_properties(options, "command-config")?).map_err(ToolExit::failed)?;
         print_line("The schema registry accepts new schemas.");
