@@ -50,24 +50,11 @@ fn schemas_keep_their_ids_versions_references_and_levels() {
         ]
         .map(String::from),
     ) {
-        let [copy, original] = [&target, &source].map(|registry| {
-            let mut found = registry.get(&path);
-            found.as_object_mut().and_then(|fields| fields.remove("ts"));
-            found
-        });
-        assert_eq!(copy, original, "{path}");
+        assert_eq!(without_time(&target, &path), without_time(&source, &path), "{path}");
     }
     assert_eq!(target.get("/mode")["mode"], "IMPORT");
 
-    let delete = |registry: &Rest| {
-        ["false", "true"].map(|permanent| {
-            registry.call(
-                &format!("DELETE /subjects/again-value?permanent={permanent}"),
-                &Value::Null,
-            )
-        })
-    };
-    delete(&source);
+    delete_for_good(&source, "again-value");
     let last = source.register("again-value", &schema("new"));
     // This one keeps its id, because another subject has it, too.
     source.register("again-value", &schema("b"));
@@ -76,7 +63,7 @@ fn schemas_keep_their_ids_versions_references_and_levels() {
         ran.code == Some(1) && ran.errors.contains("again-value has another id"),
         "{ran:?}"
     );
-    delete(&target);
+    delete_for_good(&target, "again-value");
     assert_eq!(promote("").code, Some(0));
     assert_eq!(target.get("/subjects/again-value/versions/1")["id"], last);
     assert!(target.register("new-value", &schema("d")) > last);
@@ -87,4 +74,19 @@ fn schemas_keep_their_ids_versions_references_and_levels() {
     assert_eq!(ran.code, Some(0), "{ran:?}");
     assert_eq!(target.get("/mode")["mode"], "READWRITE");
     assert_eq!(target.code("GET /subjects/late-value/versions", &Value::Null), 40401);
+}
+
+fn without_time(registry: &Rest, path: &str) -> Value {
+    let mut found = registry.get(path);
+    found.as_object_mut().and_then(|fields| fields.remove("ts"));
+    found
+}
+
+fn delete_for_good(registry: &Rest, subject: &str) {
+    for permanent in [false, true] {
+        registry.call(
+            &format!("DELETE /subjects/{subject}?permanent={permanent}"),
+            &Value::Null,
+        );
+    }
 }
