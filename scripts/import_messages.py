@@ -215,8 +215,10 @@ OWN_FIELDS = {
         "  copy_lag_bytes: i64",
         "  copy_lag_segments: i32",
     ],
-    ("ProduceRequest", "timeout_ms: i32"): ["ottla_is_restore: bool @9+ #10000 = false"],
-    ("ProduceRequest", "topic_id: uuid @13+"): ["ottla_mirror_source: string? @9+ #10000 = null"],
+    ("ProduceRequest", "timeout_ms: i32"): [
+        "ottla_is_restore: bool @9+ #10000 = false",
+        "ottla_mirror_sources: []string @9+ #10001",
+    ],
     ("FetchRequest", "high_watermark: i64 @18+ #1 = 9223372036854775807"): [
         "ottla_follower_log: FollowerLog? @12+ #10000 = null",
         "  state: i8",

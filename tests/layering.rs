@@ -369,7 +369,7 @@ const CRATES: &[&str] = &[
 
 /// Crates that count as one module each.
 const UNDIVIDED: &[&str] = &[
-    "balance", "tier", "registry", "schemas", "search", "page", "tools", "images",
+    "balance", "tier", "registry", "schemas", "search", "mirror", "page", "tools", "images",
 ];
 
 /// All source files of the program and its crates.

@@ -58,6 +58,7 @@ fn records_without_an_open_transaction_are_refused_and_block_no_consumers() {
         };
         let request = ProduceRequest {
             ottla_is_restore: false,
+            ottla_mirror_sources: Vec::new(),
             transactional_id: id.map(Into::into),
             acks: -1,
             timeout_ms: 10_000,

@@ -250,7 +250,7 @@ impl Mirrored {
     ) -> Vec<PartitionProduceResponse> {
         let mut request = request(self.topic, []);
         request.ottla_is_restore = true;
-        request.topic_data[0].ottla_mirror_source = Some(SOURCE.into());
+        request.ottla_mirror_sources = vec![SOURCE.into()];
         request.topic_data[0].partition_data = data;
         let answer = client.ask::<_, ProduceResponse>(leader, &request, 12).await;
         let topics = answer.into_iter().flat_map(|answer| answer.responses);

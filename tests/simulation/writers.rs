@@ -268,6 +268,7 @@ pub fn request(topic: &Topic, batches: impl IntoIterator<Item = (i32, Bytes)>) -
     });
     ProduceRequest {
         ottla_is_restore: false,
+        ottla_mirror_sources: Vec::new(),
         transactional_id: None,
         acks: -1,
         timeout_ms: 3_000,

@@ -56,19 +56,21 @@ impl Call for Append {
     const VERSION: i16 = 13;
 
     fn request(calls: &[(&TopicPartition, &Append)]) -> ProduceRequest {
-        let topics = by_topic(calls.iter().copied())
-            .into_iter()
-            .map(|(name, calls)| TopicProduceData {
-                name: name.into(),
-                topic_id: calls[0].1.topic.id,
-                ottla_mirror_source: calls[0].1.topic.mirror_source.clone(),
-                partition_data: Vec::from_iter(calls.iter().map(|(index, call)| PartitionProduceData {
-                    index: *index,
-                    records: call.records.clone().map(Records::Bytes),
-                })),
-            });
+        let by_topic = by_topic(calls.iter().copied());
+        let sources = by_topic
+            .values()
+            .map(|calls| calls[0].1.topic.mirror_source.clone().unwrap_or_default());
+        let topics = by_topic.iter().map(|(&name, calls)| TopicProduceData {
+            name: name.into(),
+            topic_id: calls[0].1.topic.id,
+            partition_data: Vec::from_iter(calls.iter().map(|(index, call)| PartitionProduceData {
+                index: *index,
+                records: call.records.clone().map(Records::Bytes),
+            })),
+        });
         ProduceRequest {
             ottla_is_restore: true,
+            ottla_mirror_sources: sources.collect(),
             transactional_id: None,
             acks: -1,
             timeout_ms: WAIT_MS,

@@ -1,11 +1,12 @@
 //! Finds out what a mirror would copy, and what would stop it. It changes nothing.
 
+use crate::Settings;
+use crate::acls;
 use crate::calls::check_support;
 use crate::groups::{Group, GroupState};
 use crate::leaders::Leaders;
 use crate::status::Status;
 use crate::topics::{Pair, Topic};
-use crate::{Settings, acls};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::by_topic;
 use ottla_client::client::{Client, To};

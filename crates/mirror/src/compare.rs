@@ -36,8 +36,8 @@ pub struct Compared {
     pub compacted: u64,
     /// The first difference that was found.
     pub difference: Option<String>,
-    /// A transaction that is open in the target, and whose outcome is in doubt: the source has none of its records left,
-    /// so the producer's next marker may belong to a later one. With a time before it began, and its first offset.
+    /// A transaction that is open in the target, and whose outcome is in doubt: the source has none of its records
+    /// left, so the producer's next marker may belong to a later one. This has a time before it, and its first offset.
     pub(crate) forgotten_transaction: Option<(Timestamp, Offset)>,
     /// The tombstones and markers beyond the copy that end records which only the target still has.
     pub(crate) awaited: BTreeSet<Offset>,

@@ -1,5 +1,7 @@
 //! A running mirror: it follows the topics and their leaders, and owns the tasks that copy.
 
+use crate::Settings;
+use crate::acls;
 use crate::calls::check_support;
 use crate::copier::{Assignment, Copier};
 use crate::groups::{self, Group};
@@ -9,7 +11,6 @@ use crate::session::SourcePartition;
 use crate::shared::Shared;
 use crate::suspicions::compare_in_turn;
 use crate::topics::{Pair, Survey, in_the};
-use crate::{Settings, acls};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;

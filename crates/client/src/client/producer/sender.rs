@@ -265,6 +265,7 @@ impl Sender {
         }
         ProduceRequest {
             ottla_is_restore: false,
+            ottla_mirror_sources: Vec::new(),
             transactional_id: settings.transactional_id.clone(),
             acks: settings.acks,
             timeout_ms: settings.client.request_timeout.as_millis() as i32,

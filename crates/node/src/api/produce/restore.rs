@@ -2,6 +2,7 @@
 //!
 //! They bypass the checks for producers, so the client needs ClusterAction, like a broker that writes markers. A
 //! partition with null records gets the end of its log as its base offset, once all of that is committed.
+//! `ottla_mirror_sources` has one entry for each topic, which is empty unless the topic is a mirror.
 //!
 //! Kafka skips the tagged fields, and would append at other offsets. So the tools first send a request with empty
 //! records. Kafka refuses that; here it only checks the client's rights.
@@ -48,12 +49,17 @@ pub async fn handle(
     let timed_out = || Refusal::from(ErrorCode::RequestTimedOut);
     // All partitions are written before the first wait, so that their followers copy them together.
     let mut written = Vec::new();
-    for topic in &request.topic_data {
+    for (at, topic) in request.topic_data.iter().enumerate() {
+        let source = request
+            .ottla_mirror_sources
+            .get(at)
+            .map(|source| source.as_str())
+            .filter(|source| !source.is_empty());
         let allowed = check_topic(cx, image, topic);
         for data in &topic.partition_data {
             let appending = async {
                 allowed?;
-                append(image, partitions, topic, data).await
+                append(image, partitions, topic, source, data).await
             };
             written.push(
                 timeout_at(deadline, appending)
@@ -107,6 +113,7 @@ async fn append(
     image: &Image,
     partitions: &Partitions,
     topic: &TopicProduceData,
+    source: Option<&str>,
     data: &PartitionProduceData,
 ) -> Result<Option<Written>, Refusal> {
     let records = match &data.records {
@@ -117,7 +124,6 @@ async fn append(
     let id = find_topic(image, topic).ok_or(ErrorCode::UnknownTopicOrPartition)?.id;
     let partition = partitions.replicas.find(image, id, data.index)?;
     partition.wait_for_disk().await;
-    let source = topic.ottla_mirror_source.as_deref();
     let appended = may_take_long(|| partition.append_restored(records, source, partitions.clock.now()));
     let (appended, uncommitted) = appended.map_err(|rejection| Refusal {
         message: Some(rejection.message.as_str().into()),
