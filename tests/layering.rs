@@ -356,6 +356,7 @@ const CRATES: &[&str] = &[
     "ottla_decisions",
     "ottla_disk",
     "ottla_client",
+    "ottla_mirror",
     "ottla_node",
     "ottla_tier",
     "ottla_balance",

@@ -100,7 +100,7 @@ mod tests {
     fn every_key_is_declared_once() {
         assert_eq!(broker_keys().count(), BY_NAME.len());
         assert_eq!(broker_keys().count(), 362);
-        assert_eq!(topic::TOPIC.len(), 35);
+        assert_eq!(topic::TOPIC.len(), 36);
     }
 
     #[test]
