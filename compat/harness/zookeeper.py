@@ -29,6 +29,11 @@ class ZooKeeperCluster(Cluster):
     def node_class(self, roles):
         return ZooKeeper if roles == "controller" else ZooKeeperBroker
 
+    def create_topic(self, name, options=""):
+        """Without KRaft, brokers do not pass the request on to the controller."""
+        controller = wait_until(lambda: max(self.metadata().controller_id, 0), "a broker is the controller")
+        self.node(controller).create_topic(name, options)
+
     def configure_quorum(self):
         self.controller.is_formatted = True
         for broker in self.brokers:
