@@ -4,7 +4,7 @@
   bench/run throughput.bare --peers old/ottla,new/ottla   one workload, on two builds
   bench/run --report                                      draws the stored results into the documents
 
-The exit status is 1 if a workload fails, or if a required row of docs/performance.md misses its limit.
+The exit status is 1 if a workload fails, or if a required row of docs/reference/performance.md misses its limit.
 """
 
 import argparse

@@ -1,4 +1,4 @@
-"""Draws the stored results into the README's chart and into docs/performance.md."""
+"""Draws the stored results into the README's chart and into docs/reference/performance.md."""
 
 from statistics import median
 
@@ -49,7 +49,7 @@ def write():
         table(head, (cells(name, figures[name]) for name in ROWS)),
         table(["phase of `restarts`", "seconds", "memory of all nodes after it, MB"], phases(figures)),
     ]
-    document = ROOT / "docs/performance.md"
+    document = ROOT / "docs/reference/performance.md"
     before, rest = document.read_text().split(BEGIN)
     document.write_text("\n\n".join([before + BEGIN, *parts, END + rest.split(END)[1]]))
 
@@ -80,7 +80,7 @@ def draw_rows(figures, panel_titles, file, title):
     dates, machines = (", ".join(sorted({figure[key] for figure in figures.values()})) for key in ("date", "machine"))
     lines = svg.chart(title, panels, [f"Brokers and clients share {machines}. {dates}."], label_width=66, bar_width=190)
     (ROOT / f"docs/images/{file}.svg").write_text("\n".join(lines))
-    return f"![{title}](images/{file}.svg)"
+    return f"![{title}](../images/{file}.svg)"
 
 
 def cells(name, figure):

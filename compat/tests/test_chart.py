@@ -60,7 +60,7 @@ def test_chart_has_the_version_of_the_program():
     chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
     version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
     assert chart["version"] == chart["appVersion"] == version
-    assert f"$IMAGE:{version} " in (ROOT / "docs/kubernetes.md").read_text()
+    assert f"$IMAGE:{version} " in (ROOT / "docs/operate/kubernetes.md").read_text()
 
 
 def test_further_nodes_are_only_brokers():
@@ -104,7 +104,7 @@ def test_names_in_acls_reach_the_tool_unchanged():
 
 
 def test_alerts_are_those_of_the_guide_for_this_cluster_only():
-    assert f"```yaml\n{(CHART / 'alerts.yaml').read_text()}```" in (ROOT / "docs/monitoring.md").read_text()
+    assert f"```yaml\n{(CHART / 'alerts.yaml').read_text()}```" in (ROOT / "docs/operate/monitoring.md").read_text()
     objects = render(EVERYTHING)
     monitor = objects["ServiceMonitor/ottla"]["spec"]
     assert monitor["selector"]["matchLabels"].items() <= objects["Service/ottla-nodes"]["metadata"]["labels"].items()

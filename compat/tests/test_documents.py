@@ -24,7 +24,7 @@ from harness import ROOT, Node, Process, free_port, ottla, run, wait_for_value, 
 from harness.settings import read_properties
 
 BLOCK = re.compile(r"(?ms)^```(\w+) ([\w ]+)\n(.*?)^```")
-GUIDES = [document for document in sorted(ROOT.glob("docs/*.md")) if BLOCK.search(document.read_text())]
+GUIDES = [document for document in sorted(ROOT.glob("docs/**/*.md")) if BLOCK.search(document.read_text())]
 ADDRESSES = {"a": "127.0.21.1", "b": "127.0.21.2", "c": "127.0.21.3"}
 PRINTS_NOTHING = "--under-replicated-partitions"
 # The id that stands for the user `ottla`. Only root can give files to another user.
@@ -34,7 +34,8 @@ SYSTEM_PROGRAMS = "cat chmod chown cp cut echo find grep head install mkdir open
 
 def test_index_lists_every_document():
     links = re.findall(r"\]\((.*?)\)", (ROOT / "docs/README.md").read_text())
-    assert {document.name for document in ROOT.glob("docs/*.md")} <= {"README.md", *links}
+    guides = {str(document.relative_to(ROOT / "docs")) for document in ROOT.glob("docs/**/*.md")}
+    assert {guide for guide in guides if not guide.startswith("internals/")} <= {"README.md", *links}
 
 
 @pytest.mark.needs("kcat")

@@ -45,7 +45,7 @@ VALUES = {
 
 
 def test_commands_of_the_guide_work(namespace):
-    guide = (ROOT / "docs/kubernetes.md").read_text().replace(".default.svc", f".{namespace.name}.svc")
+    guide = (ROOT / "docs/operate/kubernetes.md").read_text().replace(".default.svc", f".{namespace.name}.svc")
     (namespace.dir / "packages").symlink_to(ROOT / "packages")
     for name, text in re.findall(r"(?ms)^```yaml file=(\S+)\n(.*?)^```", guide):
         (namespace.dir / name).write_text(text)

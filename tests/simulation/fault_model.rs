@@ -1,4 +1,4 @@
-//! The rows of the fault model in `docs/durability.md`.
+//! The rows of the fault model in `docs/reference/durability.md`.
 
 /// A kind of fault. Tier A is survived without an operator, tier B is detected, and tier C has no promise beyond
 /// Kafka's. A scenario may change its expectation only if its row is in tier B or C.

@@ -27,7 +27,7 @@
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $current := dig "metadata" "annotations" "ottla/quorum" $wanted $running }}
 {{- if ne $current $wanted }}
-  {{- fail (printf "an upgrade cannot change '%s' to '%s'; see docs/kubernetes.md" $current $wanted) }}
+  {{- fail (printf "an upgrade cannot change '%s' to '%s'; see docs/operate/kubernetes.md" $current $wanted) }}
 {{- end }}
 {{- /*
 Kubernetes begins a rollout with the last pod, even if another one is not ready. A cluster that is down, or stuck in a

@@ -19,7 +19,7 @@ spec:
         - {targetLabel: kubernetes_pod_name, sourceLabels: [__meta_kubernetes_pod_name]}
 {{- end }}
 {{- if .Values.monitoring.alerts }}
-{{- /* These are the rules of docs/monitoring.md. Each metric gets a selector, so that they see only this cluster. */}}
+{{- /* These are the rules of docs/operate/monitoring.md. Each metric gets a selector, so that they see only this cluster. */}}
 {{- $rules := regexReplaceAll `\b(kafka|ottla)_\w+|\(ottla:\w+` (.Files.Get "alerts.yaml") `${0}{job="ottla"}` }}
 ---
 apiVersion: monitoring.coreos.com/v1

@@ -1,4 +1,4 @@
-"""Tests the options of `Broker`, the controls and the pytest plugin. The recipes of docs/testing.md test the rest."""
+"""Tests the options of `Broker`, the controls and the pytest plugin. The recipes in the manual test the rest."""
 
 import re
 from datetime import timedelta

@@ -23,7 +23,7 @@ pub enum Severity {
 #[derive(Clone)]
 pub struct Finding {
     pub severity: Severity,
-    /// Scripts rely on these names. `docs/tools.md` lists them.
+    /// Scripts rely on these names. `docs/reference/tools.md` lists them.
     pub problem: &'static str,
     pub affected: Vec<String>,
     pub advice: String,
