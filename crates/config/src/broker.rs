@@ -12,78 +12,24 @@ use ottla_types::Uuid;
 use std::any::Any;
 use std::fmt::Debug;
 use std::path::Path;
-use std::str::FromStr;
 use std::sync::{Arc, OnceLock};
 
-/// Listener for metrics and health checks. Apache Kafka has no keys that begin with `ottla.`.
+// Ottla's own keys that other modules name. `keys/own.rs` explains them.
 pub const HTTP_LISTENER: &str = "ottla.http.listener";
-/// Its name in `listener.name.NAME.ssl.*`.
-pub const HTTP_NAME: &str = "HTTP";
-/// Name of the Kafka listener through which the web page reaches the brokers.
 pub const HTTP_CLIENT_LISTENER: &str = "ottla.http.client.listener.name";
-/// Whether the web page may make changes.
 pub const HTTP_WRITES: &str = "ottla.http.writes";
-/// Further host names by which the page, the schema registry and the test controls may be called.
 pub const HTTP_ALLOWED_HOSTS: &str = "ottla.http.allowed.hosts";
-/// How many series with the label `partition` one metric may have.
-const MAX_PARTITION_SERIES: &str = "ottla.metrics.max.partition.series";
-const DEFAULT_MAX_PARTITION_SERIES: usize = 100_000;
-/// URL of the collector to which the metrics of clients are sent.
-const OTLP_ENDPOINT: &str = "ottla.telemetry.otlp.endpoint";
-/// Whether a controller fences a broker as soon as its process has ended.
-const FAST_FAILOVER: &str = "ottla.fast.failover.enable";
-/// How long a disk may complete no write before other brokers take over its partitions.
-const STALL_TIMEOUT: &str = "ottla.log.dir.stall.timeout.ms";
-const DEFAULT_STALL_TIMEOUT_MS: u32 = 1_500;
-/// How fast a broker reads its replicated logs, to find damage.
-const VERIFY_RATE: &str = "ottla.log.verify.bytes.per.second";
-const DEFAULT_VERIFY_RATE: u64 = 8 << 20;
-/// Time from the beginning of one such round to the next.
-const VERIFY_INTERVAL: &str = "ottla.log.verify.interval.ms";
-const DEFAULT_VERIFY_INTERVAL_MS: u64 = 7 * 24 * 3_600_000;
-/// Where tiered storage keeps its segments. It also switches tiered storage on.
 pub const REMOTE_STORAGE_URL: &str = "ottla.remote.storage.url";
-/// Memory for all records and indexes that are on their way to or from remote storage.
 pub const REMOTE_STORAGE_MEMORY: &str = "ottla.remote.storage.memory.bytes";
-/// Time limit for each call to remote storage.
 pub const REMOTE_STORAGE_TIMEOUT: &str = "ottla.remote.storage.timeout.ms";
-/// `text` or `json`.
 pub const LOG_FORMAT: &str = "ottla.log.format";
-/// The private key of a PEM key store, if it is in a file of its own. Listeners and clients may have this key, too.
 pub const KEY_LOCATION: &str = "ottla.ssl.keystore.key.location";
-/// Whether a node with empty log dirs asks the controllers, and then joins their cluster or begins one with them.
 pub const AUTO_FORMAT: &str = "ottla.auto.format.enable";
-/// The directory ids of voters that are lost for good. The only voter that is left then goes on without them.
 pub const LOST_VOTERS: &str = "ottla.quorum.lost.voters";
-/// Whether listeners without a validator accept unsigned OAUTHBEARER tokens, as Kafka's do.
 pub const UNSIGNED_TOKENS: &str = "ottla.sasl.oauthbearer.unsecured.enable";
-/// Keys that are not in Kafka's table of broker configs but are read by Ottla or by the authorizer.
-const OF_OTHERS: &[&str] = &[
-    REMOTE_STORAGE_URL,
-    REMOTE_STORAGE_MEMORY,
-    REMOTE_STORAGE_TIMEOUT,
-    RESERVED_BYTES,
-    VERIFY_RATE,
-    VERIFY_INTERVAL,
-    OTLP_ENDPOINT,
-    MAX_PARTITION_SERIES,
-    HTTP_LISTENER,
-    HTTP_CLIENT_LISTENER,
-    HTTP_WRITES,
-    HTTP_ALLOWED_HOSTS,
-    registry::LISTENERS,
-    registry::AUTHENTICATION,
-    registry::CLIENT_LISTENER,
-    FAST_FAILOVER,
-    STALL_TIMEOUT,
-    LOG_FORMAT,
-    KEY_LOCATION,
-    AUTO_FORMAT,
-    LOST_VOTERS,
-    UNSIGNED_TOKENS,
-    "super.users",
-    "allow.everyone.if.no.acl.found",
-];
+/// The name of the HTTP listener in `listener.name.NAME.ssl.*`.
+pub const HTTP_NAME: &str = "HTTP";
+pub(crate) const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
 /// The roles of a node, from `process.roles`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -159,7 +105,8 @@ impl BrokerConfig {
         let is_controller = given
             .get("process.roles")
             .is_some_and(|roles| roles.contains("controller"));
-        if is_controller && parsed(&given, AUTO_FORMAT, "true or false")? == Some(true) {
+        let is_true = |text: &String| text.trim().eq_ignore_ascii_case("true");
+        if is_controller && given.get(AUTO_FORMAT).is_some_and(is_true) {
             given
                 .entry("controller.quorum.auto.join.enable".to_owned())
                 .or_insert("true".to_owned());
@@ -194,10 +141,7 @@ impl BrokerConfig {
 
     /// Parses each value by itself. Whether the values fit together is left to `cross_checks`.
     fn read(given: Properties, implicit: bool) -> Result<BrokerConfig, ConfigError> {
-        let values = Values::parse(keys::broker_keys(), &given)?;
-        if let Some(other) = parsed::<String>(&given, LOG_FORMAT, "")?.filter(|name| name != "text" && name != "json") {
-            return Err(ConfigError::value(LOG_FORMAT, &other, "Expected text or json"));
-        }
+        let values = Values::parse(keys::broker_keys().chain(keys::own::OWN), &given)?;
         let protocols = protocols(&given, &values)?;
         let (inter_broker_listener, inter_broker_protocol) = inter_broker(&given, &values, &protocols)?;
         let advertised = values.list("advertised.listeners");
@@ -219,19 +163,15 @@ impl BrokerConfig {
             bootstrap_servers: servers
                 .map(|entry| voters::parse_server(entry))
                 .collect::<Result<_, _>>()?,
-            unsigned_tokens: parsed(&given, UNSIGNED_TOKENS, "true or false")?.unwrap_or(false),
-            auto_format: parsed(&given, AUTO_FORMAT, "true or false")?.unwrap_or(false),
-            lost_voters: lost_voters(&given)?,
-            fast_failover: parsed(&given, FAST_FAILOVER, "true or false")?.unwrap_or(true),
-            log_dir_stall_timeout_ms: parsed(&given, STALL_TIMEOUT, "milliseconds, or 0")?
-                .unwrap_or(DEFAULT_STALL_TIMEOUT_MS),
-            verified_bytes_per_second: parsed(&given, VERIFY_RATE, "a number of bytes, or 0")?
-                .unwrap_or(DEFAULT_VERIFY_RATE),
-            verify_interval_ms: parsed(&given, VERIFY_INTERVAL, "milliseconds, or 0")?
-                .unwrap_or(DEFAULT_VERIFY_INTERVAL_MS),
-            log_dir_reserved_bytes: parsed(&given, RESERVED_BYTES, "a number of bytes, or 0")?,
-            max_partition_series: parsed(&given, MAX_PARTITION_SERIES, "a number, or 0")?
-                .unwrap_or(DEFAULT_MAX_PARTITION_SERIES),
+            unsigned_tokens: values.boolean(UNSIGNED_TOKENS),
+            auto_format: values.boolean(AUTO_FORMAT),
+            lost_voters: lost_voters(&values)?,
+            fast_failover: values.boolean("ottla.fast.failover.enable"),
+            log_dir_stall_timeout_ms: values.int("ottla.log.dir.stall.timeout.ms").unsigned_abs(),
+            verified_bytes_per_second: values.long("ottla.log.verify.bytes.per.second").unsigned_abs(),
+            verify_interval_ms: values.long("ottla.log.verify.interval.ms").unsigned_abs(),
+            log_dir_reserved_bytes: values.optional_long(RESERVED_BYTES).map(i64::unsigned_abs),
+            max_partition_series: values.int("ottla.metrics.max.partition.series").unsigned_abs() as usize,
             warnings: Vec::new(),
             key_cache: Arc::default(),
             implicit,
@@ -293,34 +233,13 @@ impl BrokerConfig {
             .chain(&registry);
         let page = self.http_endpoint().unwrap_or_default();
         let own = endpoints.chain(&page).filter_map(|endpoint| endpoint.host.as_deref());
-        let further = self
-            .given
-            .get(HTTP_ALLOWED_HOSTS)
-            .into_iter()
-            .flat_map(|list| list.split(','));
+        let further = self.values.list(HTTP_ALLOWED_HOSTS).iter().map(String::as_str);
         own.chain(further).map(|name| name.trim().to_owned()).collect()
     }
 
     pub fn otlp_endpoint(&self) -> Option<&str> {
-        let url = self.given.get(OTLP_ENDPOINT).map(|url| url.trim());
+        let url = self.values.text("ottla.telemetry.otlp.endpoint");
         url.filter(|url| !url.is_empty())
-    }
-
-    /// Unknown keys, with a suggestion if there is one. Plug-ins of Kafka would read them, so they only cause a warning.
-    pub fn unknown_keys(&self) -> Vec<String> {
-        let names = self.given.keys().map(String::as_str);
-        let is_known = |name: &str| keys::broker(name).is_some() || is_prefixed(name) || OF_OTHERS.contains(&name);
-        let prefixes = [self.remote_storage_prefix(), self.remote_metadata_prefix()];
-        let is_of_tier = |name: &str| prefixes.iter().flatten().any(|prefix| name.starts_with(prefix));
-        let known = || keys::broker_keys().map(|key| key.name).chain(OF_OTHERS.iter().copied());
-        let with_suggestion = |name: &str| match keys::closest(name, known()) {
-            Some(meant) => format!("{name} (did you mean {meant}?)"),
-            None => name.to_owned(),
-        };
-        names
-            .filter(|name| !is_known(name) && !is_of_tier(name))
-            .map(with_suggestion)
-            .collect()
     }
 
     /// A broker connects to the controllers through the first of these listeners.
@@ -470,7 +389,7 @@ impl BrokerConfig {
 
     /// Whether consumers are sent to a replica in their own rack (KIP-392).
     pub fn selects_replicas_by_rack(&self) -> bool {
-        self.values.text("replica.selector.class") == Some("org.apache.kafka.common.replica.RackAwareReplicaSelector")
+        self.values.text("replica.selector.class") == Some(RACK_AWARE_SELECTOR)
     }
 
     /// Log dirs that get no new partitions (KIP-1066). `*` stands for all of them.
@@ -512,6 +431,12 @@ impl BrokerConfig {
     /// Fetchers for each leader. Without a setting, a large machine gets several, because one can use only one core.
     pub fn replica_fetchers(&self, cores: usize) -> usize {
         self.threads("num.replica.fetchers", (cores / 4).min(8))
+    }
+
+    /// The value of a size or count, only if it is set and positive. Kafka's default would be too low for Ottla.
+    pub fn limit_if_set(&self, key: &str) -> Option<usize> {
+        let limit = usize::try_from(self.values.int(key)).ok();
+        limit.filter(|limit| *limit > 0 && self.given.contains_key(key))
     }
 
     /// The value of a key if it is set. Otherwise its default, or `suitable` if that is more.
@@ -558,29 +483,10 @@ impl BrokerConfig {
     }
 }
 
-/// Whether the key contains the name of a listener or config provider. Such keys cannot be in the tables.
-fn is_prefixed(name: &str) -> bool {
-    ["listener.name.", "config.providers."]
-        .iter()
-        .any(|prefix| name.starts_with(prefix))
-}
-
-fn lost_voters(given: &Properties) -> Result<Vec<Uuid>, ConfigError> {
-    let ids = given
-        .get(LOST_VOTERS)
-        .into_iter()
-        .flat_map(|ids| ids.split(','))
-        .map(str::trim);
+fn lost_voters(values: &Values) -> Result<Vec<Uuid>, ConfigError> {
+    let ids = values.list(LOST_VOTERS).iter().map(String::as_str);
     let parse = |id| Uuid::parse(id).ok_or_else(|| ConfigError::value(LOST_VOTERS, id, "Expected a directory id"));
     ids.filter(|id| !id.is_empty()).map(parse).collect()
-}
-
-/// The value of one of Ottla's own keys, if it is set.
-fn parsed<T: FromStr>(given: &Properties, key: &str, expected: &str) -> Result<Option<T>, ConfigError> {
-    given.get(key).map_or(Ok(None), |text| {
-        let wrong = |_| ConfigError::value(key, text, &format!("Expected {expected}"));
-        text.trim().to_lowercase().parse().map(Some).map_err(wrong)
-    })
 }
 
 /// Listener names with their security protocols. If the map is not configured, controller listeners use PLAINTEXT,

@@ -1,8 +1,9 @@
 //! Checks that a node's values do not contradict each other, in Kafka's order and with its messages.
 
-use crate::broker::BrokerConfig;
+use crate::broker::{BrokerConfig, RACK_AWARE_SELECTOR};
 use crate::error::ConfigError;
 use crate::key::ValueType;
+use crate::verdict::Verdict;
 use crate::{group, keys, listener, topic, voters};
 use std::collections::BTreeSet;
 
@@ -11,6 +12,7 @@ type Checked = Result<(), ConfigError>;
 /// Returns the first contradiction. Problems that do not prevent the start are added to `config.warnings`.
 pub fn check(config: &mut BrokerConfig) -> Checked {
     group::check_broker(&config.values)?;
+    group::distinct_tags("group.streams.rack.aware.assignment.tags", &config.given).map_err(ConfigError::Invalid)?;
     early_start_listeners(config)?;
     rebalance_protocols(config)?;
     numbers(config)?;
@@ -18,6 +20,8 @@ pub fn check(config: &mut BrokerConfig) -> Checked {
     listeners(config)?;
     connections(config)?;
     classes_of_listeners(config)?;
+    replica_selector(config)?;
+    refused_keys(config)?;
     warn(config);
     Ok(())
 }
@@ -332,6 +336,25 @@ fn classes_of_listeners(config: &BrokerConfig) -> Checked {
     Ok(())
 }
 
+fn replica_selector(config: &BrokerConfig) -> Checked {
+    let key = "replica.selector.class";
+    match config.values.text(key).unwrap_or_default() {
+        "" | RACK_AWARE_SELECTOR => Ok(()),
+        class => Err(ConfigError::value(
+            key,
+            class,
+            &format!("Class {class} could not be found."),
+        )),
+    }
+}
+
+fn refused_keys(config: &BrokerConfig) -> Checked {
+    config.verdicts().try_for_each(|(name, verdict)| match verdict {
+        Verdict::Refused(reason) => Err(ConfigError::value(name, &config.given[name], &reason)),
+        _ => Ok(()),
+    })
+}
+
 /// Checks `max.connections.per.ip` and its overrides.
 fn per_ip(config: &BrokerConfig) -> Checked {
     let name = "max.connections.per.ip.overrides";
@@ -364,6 +387,11 @@ fn per_ip(config: &BrokerConfig) -> Checked {
 }
 
 fn warn(config: &mut BrokerConfig) {
+    let ignored = config.keys_without_effect().join(", ");
+    if !ignored.is_empty() {
+        let warning = format!("these settings have no meaning in Ottla, and --check-config says why: {ignored}");
+        config.warnings.push(warning);
+    }
     let heartbeat = config.broker_heartbeat_interval_ms();
     let session = config.broker_session_timeout_ms();
     if i64::from(heartbeat) * 2 > i64::from(session) {

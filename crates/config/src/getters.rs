@@ -55,7 +55,8 @@ getters! {
     connection_failed_authentication_delay_ms: int = "connection.failed.authentication.delay.ms";
     queued_max_request_bytes: long = "queued.max.request.bytes";
     request_timeout_ms: int = "request.timeout.ms";
-    background_threads: int = "background.threads";
+    queued_max_requests: int = "queued.max.requests";
+    max_startup_time_ms: long = "server.max.startup.time.ms";
 
     controller_socket_timeout_ms: int = "controller.socket.timeout.ms";
     initial_broker_registration_timeout_ms: int = "initial.broker.registration.timeout.ms";
@@ -91,6 +92,7 @@ getters! {
     replica_fetch_backoff_ms: int = "replica.fetch.backoff.ms";
     replica_socket_timeout_ms: int = "replica.socket.timeout.ms";
     socket_connection_setup_timeout_ms: long = "socket.connection.setup.timeout.ms";
+    socket_connection_setup_timeout_max_ms: long = "socket.connection.setup.timeout.max.ms";
     replica_lag_time_max_ms: long = "replica.lag.time.max.ms";
     replica_high_watermark_checkpoint_interval_ms: long = "replica.high.watermark.checkpoint.interval.ms";
 

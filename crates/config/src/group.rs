@@ -6,7 +6,8 @@
 
 use crate::error::ConfigError;
 use crate::values::Values;
-use crate::{BrokerConfig, Properties, keys};
+use crate::{BrokerConfig, Properties, keys, value};
+use std::collections::BTreeSet;
 
 /// The limits of a group key. `min` and `max` are names of broker keys.
 struct Bound {
@@ -43,26 +44,37 @@ static BOUNDS: &[Bound] = bounds! {
     "streams.session.timeout.ms" "group.streams.min.session.timeout.ms" .. "group.streams.max.session.timeout.ms" always;
     "streams.num.standby.replicas" _ .. "group.streams.max.standby.replicas" always;
     "streams.assignment.interval.ms" "group.streams.min.assignment.interval.ms" .. "group.streams.max.assignment.interval.ms" when_set;
+    "streams.task.offset.interval.ms" "group.streams.min.task.offset.interval.ms" .. _ always;
+    "streams.num.warmup.replicas" _ .. "group.streams.max.warmup.replicas" always;
 };
 
 /// The group types that have their own keys `group.<type>.*`. Classic groups cannot be configured one by one.
 const FAMILIES: [&str; 3] = ["consumer", "share", "streams"];
 
-/// The assignors for `group.consumer.assignors` and `group.share.assignors`, with the Java classes that can be used
-/// instead of the names.
-const ASSIGNORS: [(&str, &[(&str, &str)]); 2] = [
+/// The only assignor of streams groups.
+pub const STICKY: &str = "sticky";
+
+/// The assignors that each key may name, with the Java classes that can be used instead of the names.
+const ASSIGNORS: [(&str, &[(&str, &str)]); 3] = [
     (
-        "consumer",
-        &[("uniform", "UniformAssignor"), ("range", "RangeAssignor")],
+        "group.consumer.assignors",
+        &[
+            ("uniform", "assignor.UniformAssignor"),
+            ("range", "assignor.RangeAssignor"),
+        ],
     ),
-    ("share", &[("simple", "SimpleAssignor")]),
+    ("group.share.assignors", &[("simple", "assignor.SimpleAssignor")]),
+    (
+        "group.streams.assignors",
+        &[(STICKY, "streams.assignor.StickyTaskAssignor")],
+    ),
 ];
 
 /// Refuses unknown assignors. In Kafka they would be names of Java classes, which cannot be loaded here.
 fn assignors_exist(values: &Values) -> Result<(), ConfigError> {
-    for (family, known) in ASSIGNORS {
-        for given in values.list(&format!("group.{family}.assignors")) {
-            let class = given.strip_prefix("org.apache.kafka.coordinator.group.assignor.");
+    for (key, known) in ASSIGNORS {
+        for given in values.list(key) {
+            let class = given.strip_prefix("org.apache.kafka.coordinator.group.");
             if !known.iter().any(|(name, its)| given == name || class == Some(*its)) {
                 return Err(ConfigError::Invalid(format!("Class {given} cannot be found")));
             }
@@ -110,6 +122,16 @@ pub fn check_broker(values: &Values) -> Result<(), ConfigError> {
         values,
         "group.streams.num.standby.replicas",
         "group.streams.max.standby.replicas",
+    )?;
+    at_least(
+        values,
+        "group.streams.task.offset.interval.ms",
+        "group.streams.min.task.offset.interval.ms",
+    )?;
+    at_most(
+        values,
+        "group.streams.num.warmup.replicas",
+        "group.streams.max.warmup.replicas",
     )?;
     for name in [
         "delivery.count.limit",
@@ -189,11 +211,30 @@ pub fn validate(broker: &BrokerConfig, given: &Properties) -> Result<(), ConfigE
             return refuse(format!("{session} must be greater than {heartbeat}"));
         }
     }
+    if let Some(name) = values.text("streams.assignor.name").filter(|name| *name != STICKY) {
+        return refuse(format!(
+            "streams.assignor.name '{name}' is not a registered task assignor. Registered assignors are: [{STICKY}]."
+        ));
+    }
+    distinct_tags("streams.rack.aware.assignment.tags", given).or_else(refuse)?;
     let key = "errors.deadletterqueue.topic.name";
     if values.text(key).is_some_and(|name| name.starts_with("__")) {
         return refuse(format!("{key}: DLQ topic name must not start with '__'"));
     }
     Ok(())
+}
+
+/// A parsed list has lost its duplicates, so this looks at the text.
+pub(crate) fn distinct_tags(key: &str, given: &Properties) -> Result<(), String> {
+    let tags = given
+        .get(key)
+        .map(|text| value::list(value::trim(text)))
+        .unwrap_or_default();
+    if BTreeSet::from_iter(&tags).len() == tags.len() {
+        Ok(())
+    } else {
+        Err(format!("{key} must not contain duplicate tag keys."))
+    }
 }
 
 /// The values that apply to a group: its own ones, limited to the broker's current limits, and the broker's defaults.

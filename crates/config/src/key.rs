@@ -14,6 +14,18 @@ pub struct Key {
     pub origin: Origin,
     /// The description that DescribeConfigs returns on request.
     pub documentation: &'static str,
+    pub support: Support,
+}
+
+/// What Ottla does with a key. `tests/reference.rs` checks that against the code, and writes it into the manual.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Support {
+    Honoured,
+    /// The key has no effect, for this reason. That is not allowed if ignoring it could lift a limit or a protection.
+    NoMeaning(&'static str),
+    /// A node does not start if the key is set, for this reason. Exempt are its default and the listed values, which ask
+    /// for what Ottla does anyway.
+    Refused(&'static str, &'static [&'static str]),
 }
 
 /// Type of a key, with the numbers from DescribeConfigs.
@@ -50,6 +62,8 @@ pub enum Importance {
     Medium,
     Low,
     Internal,
+    /// A public key that Kafka 4.4 has added. It is treated as internal, so that descriptions equal those of 4.3.
+    Newer,
 }
 
 /// How a key can be set, and where its default comes from.
@@ -70,7 +84,7 @@ pub enum Origin {
 
 impl Key {
     pub fn is_internal(&self) -> bool {
-        self.importance == Importance::Internal
+        matches!(self.importance, Importance::Internal | Importance::Newer)
     }
 
     /// Whether the value must be hidden in responses and messages.
@@ -88,6 +102,14 @@ impl Key {
         match self.origin {
             Origin::From(synonyms) => synonyms,
             _ => &[],
+        }
+    }
+
+    /// Whether this text means the same as leaving the key out.
+    pub(crate) fn is_default(&self, text: &str) -> bool {
+        match self.default_value() {
+            Ok(Value::Null) => text.trim().is_empty(),
+            default => default.is_ok() && Value::parse(self, text).ok() == default.ok(),
         }
     }
 
@@ -119,15 +141,16 @@ impl Key {
     }
 }
 
-/// Declares a table of keys. Each row has a name, type, default, check, importance, origin and documentation.
+/// Declares a table of keys. Each row has a name, type, default, check, importance, origin and documentation. A key that
+/// is not honoured also has its `Support`.
 macro_rules! keys {
     ($table:ident: $($name:literal $kind:ident = $default:tt, $check:expr, $importance:ident, $origin:expr,
-        $documentation:literal;)*) => {
+        $documentation:literal $(, $support:expr)?;)*) => {
         pub static $table: &[$crate::key::Key] = {
             #[allow(unused_imports)]
             use $crate::check::Check::*;
             #[allow(unused_imports)]
-            use $crate::key::Origin::*;
+            use $crate::key::{Origin::*, Support::*};
             &[$($crate::key::Key {
                 name: $name,
                 kind: $crate::key::ValueType::$kind,
@@ -136,9 +159,12 @@ macro_rules! keys {
                 importance: $crate::key::Importance::$importance,
                 origin: $origin,
                 documentation: $documentation,
+                support: $crate::key::keys!(@support $($support)?),
             },)*]
         };
     };
+    (@support) => { $crate::key::Support::Honoured };
+    (@support $support:expr) => { $support };
     (@default required) => { $crate::key::Default::Required };
     (@default null) => { $crate::key::Default::Null };
     (@default $text:literal) => { $crate::key::Default::Text($text) };

@@ -5,6 +5,7 @@
 //!
 //! Begin with `key` and one of the tables. Then:
 //! - `broker` turns a properties file into a `BrokerConfig`, and `cross_checks` refuses contradictions.
+//! - `verdict` says whether a setting is honoured, has no meaning here, or is refused.
 //! - `live` adds the dynamic configs from the metadata log.
 //! - `topic` and `group` combine the values of a topic or group with the broker's defaults.
 //! - `describe` and `alter` have the logic of DescribeConfigs, AlterConfigs and IncrementalAlterConfigs.
@@ -34,7 +35,8 @@ pub mod reserve;
 mod testing;
 pub mod topic;
 pub mod value;
-pub(crate) mod values;
+pub mod values;
+pub mod verdict;
 pub mod voters;
 
 pub use broker::BrokerConfig;

@@ -147,7 +147,9 @@ impl LiveConfig {
     /// time.
     fn is_static(&self, name: &str) -> bool {
         let is_told_anew = name == ADVERTISED && self.start.has_dynamic_advertised_listeners;
-        !is_told_anew && keys::broker(name).is_some() && keys::dynamic_broker(name).is_none()
+        // Kafka stores changes of the authorizer's keys, although they have no effect.
+        let own = keys::own(name).filter(|key| key.name.starts_with("ottla."));
+        !is_told_anew && keys::broker(name).or(own).is_some_and(|key| !key.is_dynamic())
     }
 
     /// Refuses keys that cannot be set at run time or at this level, and values that are invalid by themselves.
@@ -303,7 +305,10 @@ mod tests {
         let update = live.with(&for_all, &properties(&[("message.max.bytes", "3")]));
         assert_eq!(update.warnings, Vec::<String>::new());
         let current = update.config.current().clone();
-        assert_eq!((current.message_max_bytes(), current.background_threads()), (3, 5));
+        assert_eq!(
+            (current.message_max_bytes(), current.values().int("background.threads")),
+            (3, 5)
+        );
         let back = update.config.with(&Properties::new(), &Properties::new());
         assert_eq!(back.config.current().message_max_bytes(), 1);
     }

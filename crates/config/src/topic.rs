@@ -70,6 +70,8 @@ pub struct TopicConfig {
     pub preallocate: bool,
     /// Limit for a whole batch after compression, not for a single record.
     pub max_message_bytes: i32,
+    /// Limit for a single record of a compressed batch.
+    pub max_decompressed_bytes: i32,
     pub compression: Compression,
     pub timestamp_type: TimestampType,
     /// How far a producer's timestamp may be behind the broker's clock.
@@ -82,6 +84,9 @@ pub struct TopicConfig {
     pub unclean_leader_election: bool,
     pub remote_storage: bool,
     pub remote_copy_disabled: bool,
+    /// A segment is copied once it has reached one of these two limits. -1 is never reached.
+    pub remote_copy_lag_ms: i64,
+    pub remote_copy_lag_bytes: i64,
     /// Set while the topic is the read-only mirror of a topic in another cluster.
     pub mirror_source: Option<String>,
 }
@@ -107,6 +112,9 @@ impl TopicConfig {
         // A local limit of -2 means the same as the limit for the whole partition.
         let limited = |local: i64, whole: i64| if local == -2 { whole } else { local };
         let (retention_ms, retention_bytes) = (values.long("retention.ms"), values.long("retention.bytes"));
+        let local_retention_ms = limited(values.long("local.retention.ms"), retention_ms);
+        let local_retention_bytes = limited(values.long("local.retention.bytes"), retention_bytes);
+        let lag = |key, local: i64| Some(values.long(key)).filter(|lag| *lag != -1).unwrap_or(local);
         let internal = values
             .optional_long("internal.segment.bytes")
             .and_then(|bytes| i32::try_from(bytes).ok());
@@ -118,8 +126,8 @@ impl TopicConfig {
             index_interval_bytes: values.int("index.interval.bytes"),
             retention_ms,
             retention_bytes,
-            local_retention_ms: limited(values.long("local.retention.ms"), retention_ms),
-            local_retention_bytes: limited(values.long("local.retention.bytes"), retention_bytes),
+            local_retention_ms,
+            local_retention_bytes,
             compact: policy.iter().any(|one| one == "compact"),
             delete: policy.iter().any(|one| one == "delete"),
             delete_retention_ms: values.long("delete.retention.ms"),
@@ -131,6 +139,7 @@ impl TopicConfig {
             file_delete_delay_ms: values.long("file.delete.delay.ms"),
             preallocate: values.boolean("preallocate"),
             max_message_bytes: values.int("max.message.bytes"),
+            max_decompressed_bytes: values.int("max.decompressed.message.bytes"),
             compression: compression(values),
             timestamp_type: match values.text("message.timestamp.type") {
                 Some("LogAppendTime") => TimestampType::LogAppendTime,
@@ -142,6 +151,8 @@ impl TopicConfig {
             unclean_leader_election: values.boolean("unclean.leader.election.enable"),
             remote_storage: values.boolean("remote.storage.enable"),
             remote_copy_disabled: values.boolean("remote.log.copy.disable"),
+            remote_copy_lag_ms: lag("remote.copy.lag.ms", local_retention_ms),
+            remote_copy_lag_bytes: lag("remote.copy.lag.bytes", local_retention_bytes),
             mirror_source: values.text("ottla.mirror.source").map(str::to_owned),
         }
     }
@@ -245,6 +256,20 @@ fn remote_storage(broker: &BrokerConfig, values: &Values) -> Result<(), ConfigEr
     }
     local_limit("local.retention.bytes", "retention.bytes", values)?;
     local_limit("local.retention.ms", "retention.ms", values)?;
+    let topic = TopicConfig::from_values(values);
+    for (unit, lag, local) in [
+        ("bytes", topic.remote_copy_lag_bytes, topic.local_retention_bytes),
+        ("ms", topic.remote_copy_lag_ms, topic.local_retention_ms),
+    ] {
+        if (0..lag).contains(&local) {
+            let reason = format!("Value must not exceed local.retention.{unit} (effective value: {local})");
+            return Err(ConfigError::value(
+                &format!("remote.copy.lag.{unit}"),
+                &lag.to_string(),
+                &reason,
+            ));
+        }
+    }
     let differs = |local: &str, whole: &str| {
         let limit = values.long(local);
         limit != -2 && limit != values.long(whole)

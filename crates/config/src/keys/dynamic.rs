@@ -1,21 +1,27 @@
 //! Keys of groups, client metrics subscriptions and quotas, and broker keys that can be set only at run time.
 
 use crate::key::keys;
+use crate::keys::{NO_OFFLOAD, NO_WARMUP};
 
 keys! { GROUP:
     "consumer.assignment.interval.ms" Int = "1000", AtLeast(0), Medium, From(&[("group.consumer.assignment.interval.ms", 1)]),
         "Shortest time between two assignments of the group.";
+    "consumer.assignor.offload.enable" Boolean = "true", Any, Internal, From(&[("group.consumer.assignor.offload.enable", 1)]),
+        "Whether assignments are computed in the background.",
+        NoMeaning(NO_OFFLOAD);
     "consumer.heartbeat.interval.ms" Int = "5000", AtLeast(1), Medium, From(&[("group.consumer.heartbeat.interval.ms", 1)]),
         "Heartbeat interval of the members.";
     "consumer.session.timeout.ms" Int = "45000", AtLeast(1), Medium, From(&[("group.consumer.session.timeout.ms", 1)]),
         "Time without a heartbeat after which a member is removed.";
-    // Two keys of Kafka 4.4. As internal ones they are shown only if they are set, so descriptions equal those of 4.3.
-    "errors.deadletterqueue.copy.record.enable" Boolean = "false", Any, Internal, Own,
+    "errors.deadletterqueue.copy.record.enable" Boolean = "false", Any, Newer, Own,
         "Whether dead letters have the key and the value of their record.";
-    "errors.deadletterqueue.topic.name" String = "", Any, Internal, Own,
+    "errors.deadletterqueue.topic.name" String = "", Any, Newer, Own,
         "The topic for the records that a share group gives up; empty for none.";
     "share.assignment.interval.ms" Int = "1000", AtLeast(0), Medium, From(&[("group.share.assignment.interval.ms", 1)]),
         "Shortest time between two assignments of the group.";
+    "share.assignor.offload.enable" Boolean = "true", Any, Internal, From(&[("group.share.assignor.offload.enable", 1)]),
+        "Whether assignments are computed in the background.",
+        NoMeaning(NO_OFFLOAD);
     "share.auto.offset.reset" String = "latest", OffsetReset, Medium, Own,
         "Where a share group without a position begins.";
     "share.delivery.count.limit" Int = "5", AtLeast(2), Medium, From(&[("group.share.delivery.count.limit", 1)]),
@@ -34,6 +40,9 @@ keys! { GROUP:
         "Time without a heartbeat after which a member is removed.";
     "streams.assignment.interval.ms" Int = "1000", AtLeast(0), Medium, From(&[("group.streams.assignment.interval.ms", 1)]),
         "Shortest time between two assignments of the group.";
+    "streams.assignor.offload.enable" Boolean = "true", Any, Internal, From(&[("group.streams.assignor.offload.enable", 1)]),
+        "Whether assignments are computed in the background.",
+        NoMeaning(NO_OFFLOAD);
     "streams.heartbeat.interval.ms" Int = "5000", AtLeast(1), Medium, From(&[("group.streams.heartbeat.interval.ms", 1)]),
         "Heartbeat interval of the members.";
     "streams.initial.rebalance.delay.ms" Int = "3000", AtLeast(0), Medium, From(&[("group.streams.initial.rebalance.delay.ms", 1)]),
@@ -42,6 +51,17 @@ keys! { GROUP:
         "Standby copies of each task.";
     "streams.session.timeout.ms" Int = "45000", AtLeast(1), Medium, From(&[("group.streams.session.timeout.ms", 1)]),
         "Time without a heartbeat after which a member is removed.";
+    "streams.assignor.name" String = null, Any, Newer, Own,
+        "The assignor of the group, one of group.streams.assignors.";
+    "streams.rack.aware.assignment.tags" List = "", Names, Newer, From(&[("group.streams.rack.aware.assignment.tags", 1)]),
+        "Client tags that the members are told to have; the sticky assignor does not use them.";
+    "streams.task.offset.interval.ms" Int = "60000", AtLeast(1), Internal, From(&[("group.streams.task.offset.interval.ms", 1)]),
+        "How often members report the offsets of their tasks.";
+    "streams.acceptable.recovery.lag" Long = "10000", AtLeast(0), Internal, From(&[("group.streams.acceptable.recovery.lag", 1)]),
+        "The lag up to which members count a task as caught up.";
+    "streams.num.warmup.replicas" Int = "2", AtLeast(0), Internal, From(&[("group.streams.num.warmup.replicas", 1)]),
+        "Maximum number of warm-up tasks.",
+        NoMeaning(NO_WARMUP);
 }
 
 keys! { CLIENT_METRICS:

@@ -1,6 +1,10 @@
 //! Broker keys for identity, request limits, metrics, quotas and delegation tokens.
 
 use crate::key::keys;
+use crate::keys::NO_JAVA;
+
+const NO_PURGATORY: &str = "A waiting request is removed when it ends";
+const NO_REPORTERS: &str = "There are no reporters; ottla.http.listener serves the metrics";
 
 keys! { GENERAL:
     "node.id" Int = required, AtLeast(0), High, ReadOnly,
@@ -17,18 +21,24 @@ keys! { GENERAL:
         "Whether topics may be deleted.";
     "message.max.bytes" Int = "1048588", AtLeast(0), High, ClusterWide,
         "Largest record batch that is accepted, after compression.";
+    "max.decompressed.message.bytes" Int = "2147483639", Between(1, 2_147_483_639), Newer, ClusterWide,
+        "Largest record that is accepted in a compressed batch, after decompression.";
     "fetch.max.bytes" Int = "57671680", AtLeast(1024), Medium, ReadOnly,
         "Maximum number of bytes that one fetch returns, unless its first batch is larger.";
     "max.incremental.fetch.session.cache.slots" Int = "1000", AtLeast(0), Medium, ReadOnly,
         "Incremental fetch sessions kept in memory.";
     "fetch.purgatory.purge.interval.requests" Int = "1000", Any, Medium, ReadOnly,
-        "Accepted for compatibility; waiting fetches are removed when they end.";
+        "Finished fetches after which the list of waiting ones is purged.",
+        NoMeaning(NO_PURGATORY);
     "producer.purgatory.purge.interval.requests" Int = "1000", Any, Medium, ReadOnly,
-        "Accepted for compatibility; waiting produce requests are removed when they end.";
+        "Finished produce requests after which the list of waiting ones is purged.",
+        NoMeaning(NO_PURGATORY);
     "delete.records.purgatory.purge.interval.requests" Int = "1", Any, Medium, ReadOnly,
-        "Accepted for compatibility; waiting deletions are removed when they end.";
+        "Finished deletions after which the list of waiting ones is purged.",
+        NoMeaning(NO_PURGATORY);
     "share.fetch.purgatory.purge.interval.requests" Int = "1000", Any, Medium, ReadOnly,
-        "Accepted for compatibility; waiting share fetches are removed when they end.";
+        "Finished share fetches after which the list of waiting ones is purged.",
+        NoMeaning(NO_PURGATORY);
     "compression.type" String = "producer", OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]), High, ClusterWide,
         "Compression of stored batches: a codec, uncompressed, or producer to keep what the producer chose.";
     "compression.gzip.level" Int = "-1", GzipLevel, Medium, ClusterWide,
@@ -40,23 +50,30 @@ keys! { GENERAL:
     "controlled.shutdown.enable" Boolean = "true", Any, Medium, ReadOnly,
         "Whether a broker hands its leaderships over before it stops.";
     "create.topic.policy.class.name" Class = null, Any, Low, ReadOnly,
-        "Class of a policy for new topics; Ottla cannot run Java classes.";
+        "Class of a policy for new topics.",
+        Refused(NO_JAVA, &[]);
     "alter.config.policy.class.name" Class = null, Any, Low, ReadOnly,
-        "Class of a policy for changes of configurations; Ottla cannot run Java classes.";
+        "Class of a policy for changes of configurations.",
+        Refused(NO_JAVA, &[]);
     "client.quota.callback.class" Class = null, Any, Low, ReadOnly,
-        "Class that decides about quotas; Ottla cannot run Java classes.";
+        "Class that decides about quotas.",
+        Refused(NO_JAVA, &[]);
     "config.providers" List = "", Names, Low, ClusterWide,
         "Aliases of providers for values written as ${alias:path:key}.";
     "metric.reporters" List = "org.apache.kafka.common.metrics.JmxReporter", Names, Low, ClusterWide,
-        "Classes that report metrics; Ottla cannot run Java classes.";
+        "Classes that report metrics.",
+        NoMeaning(NO_REPORTERS);
     "kafka.metrics.reporters" List = "", Names, Low, ReadOnly,
-        "Classes of the older metrics library; Ottla cannot run Java classes.";
+        "Classes of the older metrics library.",
+        NoMeaning(NO_REPORTERS);
     "kafka.metrics.polling.interval.secs" Int = "10", AtLeast(1), Low, ReadOnly,
-        "Seconds between two polls of the reporters in kafka.metrics.reporters.";
+        "Seconds between two polls of the reporters in kafka.metrics.reporters.",
+        NoMeaning(NO_REPORTERS);
     "metrics.num.samples" Int = "2", AtLeast(1), Low, ReadOnly,
         "Samples that a rate is computed from.";
     "metrics.recording.level" String = "INFO", Any, Low, ReadOnly,
-        "Highest level of the metrics that are recorded.";
+        "Highest level of the metrics that are recorded.",
+        NoMeaning("Ottla has one set of metrics, without levels");
     "metrics.sample.window.ms" Long = "30000", AtLeast(1), Low, ReadOnly,
         "Time that one sample of a metric covers.";
     "telemetry.max.bytes" Int = "1048576", AtLeast(1), Low, ReadOnly,

@@ -1,18 +1,21 @@
 //! Broker keys for the group coordinator: classic, consumer, share and streams groups, and their offsets.
 
 use crate::key::keys;
+use crate::keys::{NO_JAVA, NO_OFFLOAD, NO_POOL, NO_WARMUP};
 
 keys! { GROUP:
     "group.coordinator.rebalance.protocols" List = "classic,consumer,streams", SomeOf(&["consumer", "classic", "share", "streams"]), Medium, ReadOnly,
         "Kinds of groups that are served; deprecated in favour of feature levels.";
     "group.coordinator.threads" Int = "4", AtLeast(1), High, ReadOnly,
-        "Threads of the group coordinator.";
+        "Threads of the group coordinator.",
+        NoMeaning(NO_POOL);
     "group.coordinator.background.threads" Int = "2", AtLeast(1), High, ReadOnly,
         "Threads for the coordinator's longer work.";
     "group.coordinator.append.linger.ms" Int = "-1", AtLeast(-1), Medium, ReadOnly,
         "How long the coordinator gathers records before it writes them; -1 adapts to the load.";
     "group.coordinator.cached.buffer.max.bytes" Int = "1048588", AtLeast(524_288), Medium, ClusterWide,
-        "Largest write buffer that the coordinator keeps for reuse.";
+        "Largest write buffer that the coordinator keeps for reuse.",
+        NoMeaning("The coordinator keeps no buffer between writes");
     "group.min.session.timeout.ms" Int = "6000", Any, Medium, ReadOnly,
         "Shortest session timeout that a member of a classic group may ask for.";
     "group.max.session.timeout.ms" Int = "1800000", Any, Medium, ReadOnly,
@@ -39,6 +42,9 @@ keys! { GROUP:
         "Smallest consumer assignment interval that a group may be given.";
     "group.consumer.max.assignment.interval.ms" Int = "15000", AtLeast(0), Medium, ReadOnly,
         "Largest consumer assignment interval that a group may be given.";
+    "group.consumer.assignor.offload.enable" Boolean = "true", Any, Internal, ClusterWide,
+        "Whether assignments of consumer groups are computed in the background.",
+        NoMeaning(NO_OFFLOAD);
     "group.consumer.max.size" Int = "2147483647", AtLeast(1), Medium, ReadOnly,
         "Maximum number of members of a consumer group.";
     "group.consumer.assignors" List = "uniform,range", SomeNames, Medium, ReadOnly,
@@ -65,6 +71,9 @@ keys! { GROUP:
         "Smallest share assignment interval that a group may be given.";
     "group.share.max.assignment.interval.ms" Int = "15000", AtLeast(0), Medium, ReadOnly,
         "Largest share assignment interval that a group may be given.";
+    "group.share.assignor.offload.enable" Boolean = "true", Any, Internal, ClusterWide,
+        "Whether assignments of share groups are computed in the background.",
+        NoMeaning(NO_OFFLOAD);
     "group.share.max.size" Int = "200", Between(1, 1000), Medium, ReadOnly,
         "Maximum number of members of a share group.";
     "group.share.assignors" List = "simple", SomeNames, Medium, ReadOnly,
@@ -91,13 +100,16 @@ keys! { GROUP:
         "Maximum number of share sessions of this broker.";
     "group.share.initialize.retry.interval.ms" Int = "30000", AtLeast(1), Internal, ReadOnly,
         "Wait before the state of a share partition is initialised again.";
-    // Two keys of Kafka 4.4. As internal ones they are shown only if they are set, so descriptions equal those of 4.3.
-    "errors.deadletterqueue.auto.create.topics.enable" Boolean = "false", Any, Internal, ClusterWide,
+    "errors.deadletterqueue.auto.create.topics.enable" Boolean = "false", Any, Newer, ClusterWide,
         "Whether the dead-letter topics of share groups are created when they are needed.";
-    "errors.deadletterqueue.topic.name.prefix" String = "dlq.", Any, Internal, ClusterWide,
+    "errors.deadletterqueue.topic.name.prefix" String = "dlq.", Any, Newer, ClusterWide,
         "The names of dead-letter topics must begin with this.";
+    "group.share.dlq.manager.class.name" String = "org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager", Any, Internal, ReadOnly,
+        "Class that writes dead letters.",
+        Refused(NO_JAVA, &[]);
     "group.share.persister.class.name" String = "org.apache.kafka.server.share.persister.DefaultStatePersister", Any, Internal, ReadOnly,
-        "Class that stores the state of share groups; only the default one exists here.";
+        "Class that stores the state of share groups.",
+        NoMeaning("The state is always stored in the share state topic");
     "group.streams.session.timeout.ms" Int = "45000", AtLeast(1), Medium, ReadOnly,
         "A member of a streams group that is silent for longer is removed.";
     "group.streams.min.session.timeout.ms" Int = "45000", AtLeast(1), Medium, ReadOnly,
@@ -116,6 +128,9 @@ keys! { GROUP:
         "Smallest streams assignment interval that a group may be given.";
     "group.streams.max.assignment.interval.ms" Int = "15000", AtLeast(0), Medium, ReadOnly,
         "Largest streams assignment interval that a group may be given.";
+    "group.streams.assignor.offload.enable" Boolean = "true", Any, Internal, ClusterWide,
+        "Whether assignments of streams groups are computed in the background.",
+        NoMeaning(NO_OFFLOAD);
     "group.streams.max.size" Int = "2147483647", AtLeast(1), Medium, ReadOnly,
         "Maximum number of members of a streams group.";
     "group.streams.num.standby.replicas" Int = "0", AtLeast(0), Medium, ReadOnly,
@@ -124,6 +139,24 @@ keys! { GROUP:
         "Maximum number of standby copies that a group may be given.";
     "group.streams.initial.rebalance.delay.ms" Int = "3000", AtLeast(0), Medium, ReadOnly,
         "How long a new streams group waits for more members.";
+    "group.streams.assignors" List = "sticky", SomeNames, Newer, ReadOnly,
+        "Assignors of streams groups; only sticky exists here.";
+    "group.streams.rack.aware.assignment.tags" List = "", Names, Newer, ReadOnly,
+        "Client tags that members of streams groups are told to have; the sticky assignor does not use them.";
+    "group.streams.topology.description.plugin.class" Class = null, Any, Newer, ReadOnly,
+        "Class that stores the descriptions of topologies.",
+        Refused(NO_JAVA, &[]);
+    "group.streams.task.offset.interval.ms" Int = "60000", AtLeast(1), Internal, ReadOnly,
+        "How often members of streams groups report the offsets of their tasks.";
+    "group.streams.min.task.offset.interval.ms" Int = "15000", AtLeast(1), Internal, ReadOnly,
+        "Smallest interval of those reports that a group may be given.";
+    "group.streams.acceptable.recovery.lag" Long = "10000", AtLeast(0), Internal, ReadOnly,
+        "The lag up to which members of streams groups count a task as caught up.";
+    "group.streams.num.warmup.replicas" Int = "2", AtLeast(0), Internal, ReadOnly,
+        "Maximum number of warm-up tasks of a streams group.",
+        NoMeaning(NO_WARMUP);
+    "group.streams.max.warmup.replicas" Int = "20", AtLeast(0), Internal, ReadOnly,
+        "Largest number of warm-up tasks that a group may be given.";
     "offset.metadata.max.bytes" Int = "4096", Any, High, ReadOnly,
         "Longest text that may come with a committed offset.";
     "offsets.commit.timeout.ms" Int = "5000", AtLeast(1), High, ReadOnly,
@@ -143,13 +176,16 @@ keys! { GROUP:
     "offsets.topic.compression.codec" Int = "0", Any, High, ReadOnly,
         "Number of the codec of the offsets topic.";
     "share.coordinator.threads" Int = "1", AtLeast(1), Medium, ReadOnly,
-        "Threads of the share coordinator.";
+        "Threads of the share coordinator.",
+        NoMeaning(NO_POOL);
     "share.coordinator.append.linger.ms" Int = "-1", AtLeast(-1), Medium, ReadOnly,
         "How long the share coordinator gathers records before it writes them; -1 adapts to the load.";
     "share.coordinator.cached.buffer.max.bytes" Int = "1048588", AtLeast(524_288), Medium, ClusterWide,
-        "Largest write buffer that the share coordinator keeps for reuse.";
+        "Largest write buffer that the share coordinator keeps for reuse.",
+        NoMeaning("The coordinator keeps no buffer between writes");
     "share.coordinator.cold.partition.snapshot.interval.ms" Int = "300000", AtLeast(1), Internal, ReadOnly,
-        "Time after which the state of an idle share partition is written again.";
+        "Time after which the state of an idle share partition is written again.",
+        NoMeaning("Each pruning writes all states again");
     "share.coordinator.load.buffer.size" Int = "5242880", AtLeast(1), High, ReadOnly,
         "Bytes read at a time when the share state topic is loaded.";
     "share.coordinator.snapshot.update.records.per.snapshot" Int = "500", Between(0, 500), Medium, ReadOnly,

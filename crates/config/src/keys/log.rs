@@ -63,10 +63,14 @@ keys! { LOG:
         "How long segments stay on local disk when they are also in remote storage; -2 means log.retention.ms.";
     "log.local.retention.bytes" Long = "-2", AtLeast(-2), Medium, ClusterWide,
         "Size of the local part of a partition in remote storage; -2 means log.retention.bytes.";
+    "log.remote.copy.lag.ms" Long = "0", AtLeast(-1), Newer, ClusterWide,
+        "A segment goes to remote storage at this age, or after log.remote.copy.lag.bytes; -1 means the local retention.";
+    "log.remote.copy.lag.bytes" Long = "-1", AtLeast(-1), Newer, ClusterWide,
+        "A segment goes to remote storage once so many bytes follow it, or after log.remote.copy.lag.ms; -1 means the local retention.";
     "log.dir.failure.timeout.ms" Long = "30000", AtLeast(1), Low, ReadOnly,
         "How long a broker may fail to tell the controller about a failed log directory before it stops.";
     "log.cleaner.enable" Boolean = "true", Any, Medium, ReadOnly,
-        "Accepted for compatibility; compacted topics are always cleaned.";
+        "Whether logs are compacted; deprecated.";
     "log.cleaner.threads" Int = "1", AtLeast(0), Medium, ClusterWide,
         "Threads that compact logs.";
     "log.cleaner.backoff.ms" Long = "15000", AtLeast(0), Medium, ClusterWide,

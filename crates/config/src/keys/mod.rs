@@ -1,18 +1,19 @@
 //! The tables of all configuration keys, sorted by subject.
 //!
-//! A row reads `"name" Type = default, check, importance, origin,
-//! "documentation";`. `key.rs` explains the columns, and `check.rs` the checks. To use a new broker key, add a row to a
-//! table here and a line to `getters.rs`.
+//! A row reads `"name" Type = default, check, importance, origin, "documentation", support;`. `key.rs` explains the
+//! columns, and `check.rs` the checks. To use a new broker key, add a row to a table here and a line to `getters.rs`.
+//! Then `OTTLA_RECORD=1 cargo test --test reference` writes it into the manual.
 
 use crate::key::Key;
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-pub(crate) mod dynamic;
+pub mod dynamic;
 pub(crate) mod general;
 pub mod group;
 pub(crate) mod log;
 pub mod net;
+pub mod own;
 pub(crate) mod quorum;
 pub(crate) mod remote;
 pub(crate) mod replication;
@@ -20,25 +21,30 @@ pub(crate) mod security;
 pub mod topic;
 pub(crate) mod txn;
 
-/// The tables of the keys that `server.properties` may set.
-const BROKER: &[&[Key]] = &[
-    net::NET,
-    general::GENERAL,
-    quorum::QUORUM,
-    replication::REPLICATION,
-    log::LOG,
-    group::GROUP,
-    txn::TXN,
-    remote::REMOTE,
-    security::SECURITY,
+const NO_JAVA: &str = "Ottla cannot run Java classes";
+const NO_OFFLOAD: &str = "The size of a group decides that";
+const NO_WARMUP: &str = "There are no warm-up tasks, as in Kafka 4.4";
+const NO_POOL: &str = "Ottla has no such pool; its threads follow the cores that the process may use";
+
+/// The tables of Kafka's keys that `server.properties` may set, with their subjects.
+pub const BROKER: &[(&str, &[Key])] = &[
+    ("Listeners and connections", net::NET),
+    ("General", general::GENERAL),
+    ("Controllers", quorum::QUORUM),
+    ("Replication", replication::REPLICATION),
+    ("Logs", log::LOG),
+    ("Group coordinators", group::GROUP),
+    ("Transactions", txn::TXN),
+    ("Tiered storage", remote::REMOTE),
+    ("Security", security::SECURITY),
 ];
 
 static BY_NAME: LazyLock<HashMap<&'static str, &'static Key>> =
     LazyLock::new(|| broker_keys().map(|key| (key.name, key)).collect());
 
-/// All keys that `server.properties` can contain.
+/// Kafka's keys for `server.properties`.
 pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
-    BROKER.iter().flat_map(|table| table.iter())
+    BROKER.iter().flat_map(|(_, table)| table.iter())
 }
 
 /// The name of which this word may be a typo.
@@ -56,6 +62,11 @@ pub fn closest<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> Option<&
 /// Finds a key of the properties file by its plain name, without a listener prefix.
 pub fn broker(name: &str) -> Option<&'static Key> {
     BY_NAME.get(name).copied()
+}
+
+/// Finds a key of the properties file that is not in Kafka's table.
+pub fn own(name: &str) -> Option<&'static Key> {
+    find(own::OWN, name)
 }
 
 /// Finds a key that can be changed at run time. Some of these keys cannot be set in the properties file.
@@ -85,22 +96,25 @@ fn find(table: &'static [Key], name: &str) -> Option<&'static Key> {
 mod tests {
     use super::*;
     use crate::key::{Default, Origin};
+    use std::collections::BTreeSet;
 
     fn all() -> Vec<&'static [Key]> {
         let rest = [topic::TOPIC, dynamic::GROUP, dynamic::CLIENT_METRICS];
         BROKER
             .iter()
-            .copied()
+            .map(|(_, table)| *table)
             .chain(rest)
-            .chain([dynamic::BROKER_QUOTA])
+            .chain([dynamic::BROKER_QUOTA, own::OWN])
             .collect()
     }
 
     #[test]
     fn every_key_is_declared_once() {
         assert_eq!(broker_keys().count(), BY_NAME.len());
-        assert_eq!(broker_keys().count(), 362);
-        assert_eq!(topic::TOPIC.len(), 36);
+        for table in all() {
+            let names = BTreeSet::from_iter(table.iter().map(|key| key.name));
+            assert_eq!(names.len(), table.len());
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Broker keys for listeners, sockets and connections.
 
 use crate::key::keys;
+use crate::keys::NO_POOL;
 
 keys! { NET:
     "listeners" List = "PLAINTEXT://:9092", SomeNames, High, PerBroker,
@@ -14,7 +15,8 @@ keys! { NET:
     "security.inter.broker.protocol" String = "PLAINTEXT", OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]), Medium, ReadOnly,
         "Security protocol between brokers; its name is the listener's when inter.broker.listener.name is not set.";
     "early.start.listeners" List = null, NamesOrNull, High, ReadOnly,
-        "Listeners that may open before the authorizer is ready; without it, those of the controller.";
+        "Listeners that may open before the authorizer is ready; without it, those of the controller.",
+        Refused("The listeners of a controller always open at once, and the others once the ACLs are loaded", &["CONTROLLER"]);
     "controller.listener.names" List = required, SomeNames, High, ReadOnly,
         "Names of the listeners that serve controllers; a broker uses the first to reach them.";
     "socket.send.buffer.bytes" Int = "102400", Any, High, ReadOnly,
@@ -28,7 +30,7 @@ keys! { NET:
     "socket.connection.setup.timeout.ms" Long = "10000", Any, Medium, ReadOnly,
         "How long to wait for an outgoing connection at first.";
     "socket.connection.setup.timeout.max.ms" Long = "30000", Any, Medium, ReadOnly,
-        "Longest wait for an outgoing connection after repeated failures.";
+        "Upper limit of socket.connection.setup.timeout.ms.";
     "max.connections" Int = "2147483647", AtLeast(0), Medium, ClusterWide,
         "Maximum number of connections at a time; may be set for one listener with its prefix.";
     "max.connections.per.ip" Int = "2147483647", AtLeast(0), Medium, ClusterWide,
@@ -44,17 +46,20 @@ keys! { NET:
     "connection.failed.authentication.delay.ms" Int = "100", AtLeast(0), Low, ReadOnly,
         "Wait before a connection is closed after a failed authentication.";
     "queued.max.requests" Int = "500", AtLeast(1), High, ReadOnly,
-        "Requests that may wait to be handled before no more are read.";
+        "Large requests that may wait to be handled before no more of them are read; small ones never wait.";
     "queued.max.request.bytes" Long = "-1", Any, Medium, ReadOnly,
         "Bytes of requests that may wait before no more are read; -1 means no limit.";
     "request.timeout.ms" Int = "30000", Any, High, ReadOnly,
         "How long this node waits for the answer to a request of its own.";
     "num.network.threads" Int = "3", AtLeast(1), High, ClusterWide,
-        "Threads that read requests and write responses.";
+        "Threads that read requests and write responses.",
+        NoMeaning(NO_POOL);
     "num.io.threads" Int = "8", AtLeast(1), High, ClusterWide,
-        "Threads that handle requests, disk access included.";
+        "Threads that handle requests, disk access included.",
+        NoMeaning(NO_POOL);
     "background.threads" Int = "10", AtLeast(1), High, ClusterWide,
-        "Threads for housekeeping.";
+        "Threads for housekeeping.",
+        NoMeaning(NO_POOL);
     "max.request.partition.size.limit" Int = "2000", AtLeast(1), Medium, ReadOnly,
         "Maximum number of partitions that one paged request may return.";
 }

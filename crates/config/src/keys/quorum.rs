@@ -20,7 +20,8 @@ keys! { QUORUM:
     "controller.quorum.fetch.snapshot.max.bytes" Int = "1048576", AtLeast(1), Low, ReadOnly,
         "Maximum number of bytes of a metadata snapshot that one request asks for.";
     "controller.quorum.append.linger.ms" Int = "25", AtLeast(0), Medium, ReadOnly,
-        "How long the leader gathers records before it writes them to disk.";
+        "How long the leader gathers records before it writes them to disk.",
+        NoMeaning("The leader writes at once; records that arrive during a flush share the next one");
     "controller.quorum.request.timeout.ms" Int = "2000", AtLeast(0), Medium, ReadOnly,
         "How long to wait for an answer from another controller.";
     "controller.quorum.retry.backoff.ms" Int = "20", AtLeast(0), Low, ReadOnly,
@@ -28,9 +29,11 @@ keys! { QUORUM:
     "controller.socket.timeout.ms" Int = "30000", Any, Medium, ReadOnly,
         "Socket timeout of channels to the controller.";
     "controller.performance.sample.period.ms" Long = "60000", AtLeast(100), Internal, ReadOnly,
-        "Time between two reports about the controller's speed.";
+        "Time between two reports about the controller's speed.",
+        NoMeaning("The controller logs no such reports");
     "controller.performance.always.log.threshold.ms" Long = "2000", AtLeast(0), Internal, ReadOnly,
-        "Controller events that take longer are logged.";
+        "Controller events that take longer are logged.",
+        NoMeaning("The controller logs no such reports");
     "metadata.log.dir" String = null, Any, High, ReadOnly,
         "Directory of the metadata log; without it, the first log directory.";
     "metadata.log.segment.bytes" Int = "1073741824", AtLeast(8_388_608), High, ReadOnly,

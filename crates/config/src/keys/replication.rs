@@ -1,6 +1,7 @@
 //! Broker keys for replication.
 
 use crate::key::keys;
+use crate::keys::NO_POOL;
 
 keys! { REPLICATION:
     "default.replication.factor" Int = "1", Any, Medium, ReadOnly,
@@ -8,7 +9,8 @@ keys! { REPLICATION:
     "num.replica.fetchers" Int = "1", AtLeast(1), High, ClusterWide,
         "Threads that fetch from each other broker.";
     "num.replica.alter.log.dirs.threads" Int = null, Any, High, ReadOnly,
-        "Threads that copy replicas between log directories.";
+        "Threads that copy replicas between log directories.",
+        NoMeaning(NO_POOL);
     "replica.fetch.max.bytes" Int = "1048576", AtLeast(0), Medium, ReadOnly,
         "Bytes that a follower asks for of each partition.";
     "replica.fetch.min.bytes" Int = "1", Any, High, ReadOnly,
@@ -24,11 +26,11 @@ keys! { REPLICATION:
     "replica.socket.timeout.ms" Int = "30000", Any, High, ReadOnly,
         "Socket timeout of fetches between brokers.";
     "replica.socket.receive.buffer.bytes" Int = "65536", Any, High, ReadOnly,
-        "SO_RCVBUF of sockets for fetches between brokers.";
+        "SO_RCVBUF of connections to other brokers; unless it is set, the operating system chooses.";
     "replica.high.watermark.checkpoint.interval.ms" Long = "5000", Any, High, ReadOnly,
         "Time between two checkpoints of high watermarks.";
     "replica.selector.class" String = null, Any, Medium, ReadOnly,
-        "Class that chooses the replica a consumer reads from.";
+        "Class that chooses the replica a consumer reads from; only Kafka's RackAwareReplicaSelector exists here.";
     "follower.fetch.last.tiered.offset.enable" Boolean = "false", Any, Medium, ClusterWide,
         "Whether an empty follower skips the records that are already in remote storage.";
 }

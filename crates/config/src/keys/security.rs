@@ -1,14 +1,20 @@
 //! Keys for TLS, SASL, principals and the authorizer.
 
 use crate::key::keys;
+use crate::keys::NO_JAVA;
+
+const NO_RENEWAL: &str = "The system's Kerberos library gets tickets from the keytab when it needs them";
+const NO_RETRY: &str = "A failed request is repeated at a later login, and the known keys stay in use";
 
 keys! { SECURITY:
     "authorizer.class.name" String = "", NonNull, Low, ReadOnly,
         "Class of the authorizer; the standard one turns access control lists on.";
     "principal.builder.class" Class = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder", Any, Medium, PerBroker,
-        "Class that makes a principal of a connection.";
+        "Class that makes a principal of a connection.",
+        Refused(NO_JAVA, &[]);
     "security.providers" String = null, Any, Low, ReadOnly,
-        "Classes of security providers; Ottla cannot run Java classes.";
+        "Classes of security providers.",
+        Refused(NO_JAVA, &[]);
     "ssl.allow.dn.changes" Boolean = "false", Any, Low, ReadOnly,
         "Whether a reloaded certificate may carry another distinguished name.";
     "ssl.allow.san.changes" Boolean = "false", Any, Low, ReadOnly,
@@ -22,11 +28,12 @@ keys! { SECURITY:
     "ssl.endpoint.identification.algorithm" String = "https", Any, Low, PerBroker,
         "How the name in a server's certificate is checked; empty means not at all.";
     "ssl.engine.factory.class" Class = null, Any, Low, PerBroker,
-        "Class that makes TLS engines; Ottla cannot run Java classes.";
+        "Class that makes TLS engines; only Kafka's own are accepted.";
     "ssl.key.password" Password = null, Any, Medium, PerBroker,
         "Password of the private key.";
     "ssl.keymanager.algorithm" String = "SunX509", Any, Medium, PerBroker,
-        "Name of Java's key manager algorithm; accepted for compatibility.";
+        "Name of Java's key manager algorithm.",
+        Refused("The key comes from the key store, as with these algorithms", &["PKIX", "NewSunX509"]);
     "ssl.keystore.certificate.chain" Password = null, Any, Medium, PerBroker,
         "Certificate chain as PEM text.";
     "ssl.keystore.key" Password = null, Any, Medium, PerBroker,
@@ -40,13 +47,17 @@ keys! { SECURITY:
     "ssl.principal.mapping.rules" String = "DEFAULT", Any, Low, ReadOnly,
         "Rules that make a principal of a certificate's distinguished name.";
     "ssl.protocol" String = "TLSv1.3", Any, Medium, PerBroker,
-        "Preferred version of TLS.";
+        "Name of Java's TLS context.",
+        Refused("Only ssl.enabled.protocols chooses the versions of TLS", &["TLS", "TLSv1.2"]);
     "ssl.provider" String = null, Any, Medium, PerBroker,
-        "Name of Java's security provider; accepted for compatibility.";
+        "Name of Java's security provider.",
+        Refused("Ottla has its own TLS library", &["SunJSSE"]);
     "ssl.secure.random.implementation" String = null, Any, Low, PerBroker,
-        "Name of Java's random generator; accepted for compatibility.";
+        "Name of Java's random generator.",
+        Refused("Random numbers come from the operating system's secure generator", &["DRBG", "NativePRNG", "NativePRNGBlocking", "NativePRNGNonBlocking", "SHA1PRNG"]);
     "ssl.trustmanager.algorithm" String = "PKIX", Any, Medium, PerBroker,
-        "Name of Java's trust manager algorithm; accepted for compatibility.";
+        "Name of Java's trust manager algorithm.",
+        Refused("Certificates are checked against the trust store, as with these algorithms", &["SunX509"]);
     "ssl.truststore.certificates" Password = null, Any, Medium, PerBroker,
         "Trusted certificates as PEM text.";
     "ssl.truststore.location" String = null, Any, Medium, PerBroker,
@@ -62,15 +73,25 @@ keys! { SECURITY:
     "sasl.jaas.config" Password = null, Any, Medium, PerBroker,
         "Login of this node and users of its mechanisms, in JAAS notation.";
     "sasl.client.callback.handler.class" Class = null, Any, Medium, ReadOnly,
-        "Class of the client-side callback handler; Ottla cannot run Java classes.";
+        "Class of the client-side callback handler.",
+        Refused(NO_JAVA, &[
+            "org.apache.kafka.common.security.authenticator.SaslClientCallbackHandler",
+            "org.apache.kafka.common.security.kerberos.KerberosClientCallbackHandler",
+            "org.apache.kafka.common.security.oauthbearer.internals.OAuthBearerSaslClientCallbackHandler",
+        ]);
     "sasl.server.callback.handler.class" Class = null, Any, Medium, ReadOnly,
-        "Class of the server-side callback handler; Ottla cannot run Java classes.";
+        "Class of the server-side callback handler; only Kafka's own are accepted.";
     "sasl.server.max.receive.size" Int = "524288", Any, Medium, ReadOnly,
         "Largest message before authentication is complete.";
     "sasl.login.callback.handler.class" Class = null, Any, Medium, ReadOnly,
-        "Class of the login callback handler; Ottla cannot run Java classes.";
+        "Class of the login callback handler; only Kafka's own are accepted.";
     "sasl.login.class" Class = null, Any, Medium, ReadOnly,
-        "Class of the login; Ottla cannot run Java classes.";
+        "Class of the login.",
+        Refused(NO_JAVA, &[
+            "org.apache.kafka.common.security.authenticator.DefaultLogin",
+            "org.apache.kafka.common.security.kerberos.KerberosLogin",
+            "org.apache.kafka.common.security.oauthbearer.internals.OAuthBearerRefreshingLogin",
+        ]);
     "sasl.login.connect.timeout.ms" Int = null, Any, Low, ReadOnly,
         "How long to wait for a connection to an identity provider.";
     "sasl.login.read.timeout.ms" Int = null, Any, Low, ReadOnly,
@@ -88,17 +109,25 @@ keys! { SECURITY:
     "sasl.login.retry.backoff.max.ms" Long = "10000", Any, Low, ReadOnly,
         "Longest wait between two attempts to log in at an identity provider.";
     "sasl.kerberos.kinit.cmd" String = "/usr/bin/kinit", Any, Medium, PerBroker,
-        "Path of kinit.";
+        "Path of kinit.",
+        NoMeaning(NO_RENEWAL);
     "sasl.kerberos.min.time.before.relogin" Long = "60000", Any, Medium, PerBroker,
-        "Shortest time between two Kerberos logins.";
+        "Shortest time between two Kerberos logins.",
+        NoMeaning(NO_RENEWAL);
     "sasl.kerberos.principal.to.local.rules" List = "DEFAULT", Names, Medium, PerBroker,
         "Rules that make a short name of a Kerberos principal.";
     "sasl.kerberos.service.name" String = null, Any, Medium, PerBroker,
         "Kerberos name of the service.";
     "sasl.kerberos.ticket.renew.jitter" Double = "0.05", Any, Medium, PerBroker,
-        "Random share that is added to the time of renewal.";
+        "Random share that is added to the time of renewal.",
+        NoMeaning(NO_RENEWAL);
     "sasl.kerberos.ticket.renew.window.factor" Double = "0.8", Any, Medium, PerBroker,
-        "Share of a ticket's life after which it is renewed.";
+        "Share of a ticket's life after which it is renewed.",
+        NoMeaning(NO_RENEWAL);
+    "sasl.oauthbearer.allow.unverified.audience" Boolean = "false", Any, Newer, ReadOnly,
+        "Whether tokens for any audience are accepted if sasl.oauthbearer.expected.audience is not set.";
+    "sasl.oauthbearer.allow.unverified.issuer" Boolean = "false", Any, Newer, ReadOnly,
+        "Whether tokens of any issuer are accepted if sasl.oauthbearer.expected.issuer is not set.";
     "sasl.oauthbearer.assertion.algorithm" String = "RS256", OneOfAnyCase(&["ES256", "RS256"]), Medium, ReadOnly,
         "Algorithm that a login assertion is signed with.";
     "sasl.oauthbearer.assertion.claim.aud" String = null, Any, Medium, ReadOnly,
@@ -134,15 +163,18 @@ keys! { SECURITY:
     "sasl.oauthbearer.jwks.endpoint.refresh.ms" Long = "3600000", Any, Low, ReadOnly,
         "Time between two readings of the identity provider's keys.";
     "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms" Long = "100", Any, Low, ReadOnly,
-        "First wait between two attempts to read the identity provider's keys.";
+        "First wait between two attempts to read the identity provider's keys.",
+        NoMeaning(NO_RETRY);
     "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms" Long = "10000", Any, Low, ReadOnly,
-        "Longest wait between two attempts to read the identity provider's keys.";
+        "Longest wait between two attempts to read the identity provider's keys.",
+        NoMeaning(NO_RETRY);
     "sasl.oauthbearer.jwks.endpoint.url" String = null, Any, Medium, ReadOnly,
         "URL of the identity provider's keys (JWKS).";
     "sasl.oauthbearer.jwt.retriever.class" Class = "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever", Any, Medium, ReadOnly,
-        "Class that fetches tokens; Ottla cannot run Java classes.";
+        "Class that fetches tokens; only Kafka's own are accepted.";
     "sasl.oauthbearer.jwt.validator.class" Class = "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator", Any, Medium, ReadOnly,
-        "Class that checks tokens; Ottla cannot run Java classes.";
+        "Class that checks tokens.",
+        Refused(NO_JAVA, &["org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator"]);
     "sasl.oauthbearer.scope" String = null, Any, Medium, ReadOnly,
         "Scope that is asked for with a token.";
     "sasl.oauthbearer.scope.claim.name" String = "scope", Any, Low, ReadOnly,

@@ -15,8 +15,7 @@ keys! { TOPIC:
         "Level for zstd.";
     "delete.retention.ms" Long = "86400000", AtLeast(0), Medium, From(&[("log.cleaner.delete.retention.ms", 1)]),
         "How long tombstones of a compacted topic are kept.";
-    // A key of Kafka 4.4. As an internal one it is shown only if it is set, so descriptions equal those of 4.3.
-    "errors.deadletterqueue.group.enable" Boolean = "false", Any, Internal, Own,
+    "errors.deadletterqueue.group.enable" Boolean = "false", Any, Newer, Own,
         "Whether share groups may write their dead letters to this topic.";
     "file.delete.delay.ms" Long = "60000", AtLeast(0), Medium, From(&[("log.segment.delete.delay.ms", 1)]),
         "Wait before a deleted file leaves the disk.";
@@ -38,6 +37,8 @@ keys! { TOPIC:
         "How long segments stay on local disk when they are also in remote storage; -2 means retention.ms.";
     "max.compaction.lag.ms" Long = "9223372036854775807", AtLeast(1), Medium, From(&[("log.cleaner.max.compaction.lag.ms", 1)]),
         "Longest time that a record stays uncompacted.";
+    "max.decompressed.message.bytes" Int = "2147483639", Between(1, 2_147_483_639), Newer, From(&[("max.decompressed.message.bytes", 1)]),
+        "Largest record that is accepted in a compressed batch, after decompression.";
     "max.message.bytes" Int = "1048588", AtLeast(0), Medium, From(&[("message.max.bytes", 1)]),
         "Largest record batch that is accepted, after compression.";
     "message.timestamp.after.max.ms" Long = "3600000", AtLeast(0), Medium, From(&[("log.message.timestamp.after.max.ms", 1)]),
@@ -56,6 +57,10 @@ keys! { TOPIC:
         "The topic of which this one is a mirror. While it is set, only ottla mirror can write.";
     "preallocate" Boolean = "false", Any, Medium, From(&[("log.preallocate", 1)]),
         "Whether a new segment file gets its full size at once.";
+    "remote.copy.lag.bytes" Long = "-1", AtLeast(-1), Newer, From(&[("log.remote.copy.lag.bytes", 1)]),
+        "A segment goes to remote storage once so many bytes follow it, or after remote.copy.lag.ms; -1 means local.retention.bytes.";
+    "remote.copy.lag.ms" Long = "0", AtLeast(-1), Newer, From(&[("log.remote.copy.lag.ms", 1)]),
+        "A segment goes to remote storage at this age, or after remote.copy.lag.bytes; -1 means local.retention.ms.";
     "remote.log.copy.disable" Boolean = "false", Any, Medium, Own,
         "Whether no more segments go to remote storage.";
     "remote.log.delete.on.disable" Boolean = "false", Any, Medium, Own,

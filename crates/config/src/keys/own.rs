@@ -1,0 +1,54 @@
+//! Broker keys that are not in Kafka's table: Ottla's own, which begin with `ottla.`, and those of the authorizer.
+
+use crate::key::keys;
+
+keys! { OWN:
+    "ottla.auto.format.enable" Boolean = "false", Any, Medium, ReadOnly,
+        "Whether a node with empty log dirs asks the controllers, and then joins their cluster or begins one with them.";
+    "ottla.fast.failover.enable" Boolean = "true", Any, Medium, ReadOnly,
+        "Whether a controller fences a broker as soon as its process has ended.";
+    "ottla.quorum.lost.voters" List = "", Any, Low, ReadOnly,
+        "Directory ids of voters that are lost for good; the only voter that is left then goes on without them.";
+    "ottla.http.listener" String = null, Any, High, ReadOnly,
+        "Address of the web page, the metrics and the health check, as PORT, HOST:PORT or https://HOST:PORT.";
+    "ottla.http.client.listener.name" String = null, Any, Low, ReadOnly,
+        "Listener through which the web page reaches the brokers; without it, the page chooses.";
+    "ottla.http.writes" Boolean = null, Any, Medium, ReadOnly,
+        "Whether the web page may make changes; without it, only if it listens on a loopback address.";
+    "ottla.http.allowed.hosts" List = "", Any, Low, ClusterWide,
+        "Further host names by which the page, the schema registry and the test controls may be called.";
+    "ottla.log.format" String = "text", OneOfAnyCase(&["text", "json"]), Low, ReadOnly,
+        "Format of the lines that the node logs.";
+    "ottla.log.dir.reserved.bytes" Long = null, AtLeast(0), Low, ClusterWide,
+        "Free space of a log dir that producers cannot use; without it, 1 % of the disk, from 32 MiB to 1 GiB, but at most an eighth.";
+    "ottla.log.dir.stall.timeout.ms" Int = "1500", AtLeast(0), Low, ClusterWide,
+        "How long a disk may complete no write before other brokers take over its partitions; 0 means no limit.";
+    "ottla.log.verify.bytes.per.second" Long = "8388608", AtLeast(0), Low, ReadOnly,
+        "How fast a broker reads its replicated logs to find damage; 0 means not at all.";
+    "ottla.log.verify.interval.ms" Long = "604800000", AtLeast(0), Low, ReadOnly,
+        "Time from the beginning of one verification of the logs to the next; 0 means only after a start.";
+    "ottla.metrics.max.partition.series" Int = "100000", AtLeast(0), Low, ClusterWide,
+        "How many series with the label partition one metric may have.";
+    "ottla.telemetry.otlp.endpoint" String = null, Any, Low, ReadOnly,
+        "URL of the OpenTelemetry collector to which the metrics of clients are sent.";
+    "ottla.remote.storage.url" String = null, Any, Medium, ReadOnly,
+        "Where tiered storage keeps its segments, as file:///path or s3://bucket/prefix; it also switches tiered storage on.";
+    "ottla.remote.storage.memory.bytes" Long = null, Any, Low, ReadOnly,
+        "Memory for all uploads and remote reads, at least 16 MiB; without it 128 MiB, or less in a small container.";
+    "ottla.remote.storage.timeout.ms" Long = "30000", Any, Low, ReadOnly,
+        "Time limit for each call to remote storage.";
+    "ottla.schema.registry.listeners" List = "", Any, Medium, ReadOnly,
+        "Addresses of the schema registry, as HOST:PORT or https://HOST:PORT; without any there is no registry.";
+    "ottla.schema.registry.authentication" String = "listener", Any, Medium, ReadOnly,
+        "How clients of the registry log in: as on a Kafka listener (listener), as SCRAM users (basic), or not at all (none).";
+    "ottla.schema.registry.client.listener.name" String = null, Any, Low, ReadOnly,
+        "Kafka listener whose users and certificates the registry shares; without it, one that makes clients log in.";
+    "ottla.ssl.keystore.key.location" String = null, Any, Medium, PerBroker,
+        "File with the private key of a PEM key store, if it is not in the file of the certificates.";
+    "ottla.sasl.oauthbearer.unsecured.enable" Boolean = "false", Any, Low, ReadOnly,
+        "Whether listeners without a validator accept unsigned OAUTHBEARER tokens, as Kafka's do; only for tests.";
+    "super.users" String = "", Any, Medium, ReadOnly,
+        "Principals to which ACLs do not apply, separated by semicolons.";
+    "allow.everyone.if.no.acl.found" String = "false", Any, Medium, ReadOnly,
+        "Whether all users may use a resource that has no ACL.";
+}
