@@ -65,6 +65,7 @@ use crate::replication::session::Sessions;
 use crate::replication::tier::Tier;
 use crate::services::{ClientSecurity, ControllerAccess, Coordination, Metadata, Partitions, Process, Services};
 use crate::session::logins::Logins;
+use crate::session::memory::RequestMemory;
 use crate::session::request_times::RequestTimes;
 use crate::session::throttle::Usage;
 use crate::session::users::UserSources;
@@ -542,7 +543,7 @@ fn process(options: &NodeOptions) -> Result<Process, NodeError> {
         request_times: options.config.http_listener().map(|_| RequestTimes::new(api::name_of)),
         client_metrics: ClientMetrics::new(&options.config),
         connections: Default::default(),
-        request_memory: Default::default(),
+        request_memory: RequestMemory::new(options.config.queued_max_requests() as usize),
         unread: Default::default(),
         large_push: Semaphore::new(1),
         resets: options.resets.clone(),

@@ -159,11 +159,11 @@ fn settings(value: impl Fn(&str) -> Result<Value, ConfigError>) -> Result<TlsSet
     let text = |name: &str| Ok::<_, ConfigError>(value(name)?.as_text().map(str::to_owned));
     let list = |name: &str| Ok::<_, ConfigError>(value(name)?.as_list().to_vec());
     let is_true = |name: &str| Ok::<_, ConfigError>(value(name)? == Value::Boolean(true));
-    let store = |of: &str| {
+    let store = |kind, location, password| {
         Ok::<_, ConfigError>(Store {
-            kind: text(&format!("ssl.{of}.type"))?.unwrap_or_default().to_uppercase(),
-            location: text(&format!("ssl.{of}.location"))?,
-            password: text(&format!("ssl.{of}.password"))?,
+            kind: text(kind)?.unwrap_or_default().to_uppercase(),
+            location: text(location)?,
+            password: text(password)?,
         })
     };
     if let Some(class) = text("ssl.engine.factory.class")?.filter(|class| !OWN_ENGINES.contains(&class.as_str())) {
@@ -173,12 +173,16 @@ fn settings(value: impl Fn(&str) -> Result<Value, ConfigError>) -> Result<TlsSet
     let rules = text("ssl.principal.mapping.rules")?;
     let rules = Rules::parse(rules.as_deref().unwrap_or("DEFAULT"));
     Ok(TlsSettings {
-        keystore: store("keystore")?,
+        keystore: store("ssl.keystore.type", "ssl.keystore.location", "ssl.keystore.password")?,
         key_location: text(KEY_LOCATION)?.filter(|file| !file.is_empty()),
         key: text("ssl.keystore.key")?,
         chain: text("ssl.keystore.certificate.chain")?,
         key_password: text("ssl.key.password")?,
-        truststore: store("truststore")?,
+        truststore: store(
+            "ssl.truststore.type",
+            "ssl.truststore.location",
+            "ssl.truststore.password",
+        )?,
         certificates: text("ssl.truststore.certificates")?,
         protocols: list("ssl.enabled.protocols")?,
         suites: list("ssl.cipher.suites")?,

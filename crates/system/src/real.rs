@@ -219,6 +219,10 @@ pub async fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
+pub fn set_receive_buffer(stream: &TcpStream, bytes: usize) -> io::Result<()> {
+    Ok(rustix::net::sockopt::set_socket_recv_buffer_size(stream, bytes)?)
+}
+
 /// Maximum size of the kernel's send buffer for a connection.
 pub fn memory_of_socket(stream: &TcpStream) -> usize {
     rustix::net::sockopt::socket_send_buffer_size(stream).unwrap_or(0)

@@ -51,14 +51,6 @@ const PLUGIN_TUNING: &[&str] = &[
     "storage.s3.multipart.",
     "upload.rate.limit.",
 ];
-/// Beginnings of the keys for threads and caches that Ottla does not have.
-const BROKER_TUNING: &[&str] = &[
-    "remote.log.reader.",
-    "remote.log.index.file.cache.",
-    "remote.log.manager.thread.pool.size",
-    "remote.log.manager.follower.thread.pool.size",
-    "remote.log.manager.task.retry.",
-];
 /// Classes of the AWS SDK whose credentials Ottla finds by itself.
 const CREDENTIALS_PROVIDERS: [&str; 6] = [
     "Default",
@@ -78,7 +70,8 @@ pub struct Settings {
     /// Time limit for each call to the store.
     pub timeout: Duration,
     pub metadata_topic: MetadataTopicSettings,
-    pub warnings: Vec<String>,
+    /// The keys that only tune the plugins of Kafka.
+    pub ignored: Vec<String>,
 }
 
 /// How `__remote_log_metadata` is created.
@@ -109,7 +102,7 @@ impl Settings {
         broker.allow_only("remote.log.metadata.manager.class.name", TOPIC_BASED)?;
         let (location, layout) = store(&mut broker, &mut plugin)?;
         let metadata_topic = metadata_topic(config, &mut metadata)?;
-        let mut ignored = [broker.take_all(BROKER_TUNING), plugin.take_all(PLUGIN_TUNING)].concat();
+        let mut ignored = plugin.take_all(PLUGIN_TUNING);
         ignored.extend(metadata.unread.keys());
         if let Some(key) = plugin.unread.keys().next() {
             return Err(ConfigError::Invalid(format!(
@@ -119,10 +112,6 @@ impl Settings {
         if matches!(location, Location::S3(_)) && !cfg!(feature = "s3") {
             return Err(ConfigError::Invalid(NO_S3.into()));
         }
-        let warning = format!(
-            "These settings of tiered storage have no effect in Ottla: {}",
-            ignored.join(", ")
-        );
         Ok(Some(Settings {
             location,
             layout,
@@ -133,7 +122,7 @@ impl Settings {
                 .number(REMOTE_STORAGE_TIMEOUT, 1)?
                 .map_or(DEFAULT_TIMEOUT, Duration::from_millis),
             metadata_topic,
-            warnings: Vec::from_iter((!ignored.is_empty()).then_some(warning)),
+            ignored: ignored.into_iter().map(String::from).collect(),
         }))
     }
 }

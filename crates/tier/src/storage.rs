@@ -7,9 +7,11 @@ pub use crate::layout::{IndexKind, Indexes};
 use crate::segment::RemoteSegment;
 use crate::store::{Call, PART_BYTES, Store, StoreError, Upload};
 use bytes::Bytes;
+use ottla_system::locks::Mutex;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Semaphore;
 
 /// Enough for a segment with 50,000 leader epochs.
 const MAX_MANIFEST_BYTES: u64 = 1 << 20;
@@ -21,6 +23,8 @@ pub struct RemoteStorage {
     store: Arc<dyn Store>,
     pub(crate) layout: Layout,
     timeout: Duration,
+    /// `None` if any number of reads may run at a time.
+    reads: Mutex<Option<Arc<Semaphore>>>,
 }
 
 /// Where an index is in the store.
@@ -38,7 +42,18 @@ impl IndexLocation {
 
 impl RemoteStorage {
     pub fn new(store: Arc<dyn Store>, layout: Layout, timeout: Duration) -> RemoteStorage {
-        RemoteStorage { store, layout, timeout }
+        let reads = Mutex::default();
+        RemoteStorage {
+            store,
+            layout,
+            timeout,
+            reads,
+        }
+    }
+
+    /// Limits the reads of records that run at a time. Those that have begun do not count for a new limit.
+    pub fn limit_reads(&self, max: Option<usize>) {
+        *self.reads.lock() = max.map(|max| Arc::new(Semaphore::new(max)));
     }
 
     /// Fails if the bucket is missing or the credentials are wrong. It lists a folder that does not exist.
@@ -86,6 +101,11 @@ impl RemoteStorage {
 
     /// Reads exactly this range of the `.log`.
     pub async fn read(&self, segment: &RemoteSegment, range: Range<u64>) -> Result<Bytes, StoreError> {
+        let reads = self.reads.lock().clone();
+        let _turn = match &reads {
+            Some(reads) => reads.acquire().await.ok(),
+            None => None,
+        };
         self.read_exactly(&self.layout.key(segment, LOG), range).await
     }
 

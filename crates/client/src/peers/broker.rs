@@ -56,9 +56,16 @@ impl RemoteBroker {
         let mut connection = match self.open.take(&address) {
             Some(connection) => connection,
             None => {
-                let timeout = timeout.min(milliseconds(config.socket_connection_setup_timeout_ms()));
+                let setup_ms = config.socket_connection_setup_timeout_ms();
+                let timeout = timeout.min(milliseconds(
+                    setup_ms.min(config.socket_connection_setup_timeout_max_ms()),
+                ));
                 let security = ConnectionSecurity::to_brokers(config);
-                Box::new(security.open(&address, &self.client_id, timeout).await?)
+                let connection = security.open(&address, &self.client_id, timeout).await?;
+                if let Some(bytes) = config.limit_if_set("replica.socket.receive.buffer.bytes") {
+                    connection.set_receive_buffer(bytes)?;
+                }
+                Box::new(connection)
             }
         };
         let answer = connection.ask(request, version, timeout).await?;

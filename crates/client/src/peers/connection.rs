@@ -101,6 +101,10 @@ impl Connection {
         Connection::open_with(address, security, client_id, time_limit, Unsent::Delivered).await
     }
 
+    pub(super) fn set_receive_buffer(&self, bytes: usize) -> io::Result<()> {
+        system::set_receive_buffer(self.stream.socket(), bytes)
+    }
+
     /// Like `open`, with a choice of what happens to unsent data.
     pub(super) async fn open_with(
         address: &Address,

@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// The entry for a CreateTopics request that creates this topic automatically.
 pub fn creatable(config: &BrokerConfig, name: CompactString) -> CreatableTopic {
     let int = |key: &str| config.values().int(key);
-    let (prefix, configs) = match name.as_str() {
+    let (partitions_key, replicas_key, configs) = match name.as_str() {
         topics::CONSUMER_OFFSETS => {
             let size = int("offsets.topic.segment.bytes");
             let configs = [
@@ -19,7 +19,11 @@ pub fn creatable(config: &BrokerConfig, name: CompactString) -> CreatableTopic {
                 ("compression.type", "producer".into()),
                 segments(size),
             ];
-            ("offsets.topic", configs.to_vec())
+            (
+                "offsets.topic.num.partitions",
+                "offsets.topic.replication.factor",
+                configs.to_vec(),
+            )
         }
         topics::TRANSACTION_STATE => {
             let configs = [
@@ -29,7 +33,11 @@ pub fn creatable(config: &BrokerConfig, name: CompactString) -> CreatableTopic {
                 ("min.insync.replicas", int("transaction.state.log.min.isr").to_string()),
                 segments(int("transaction.state.log.segment.bytes")),
             ];
-            ("transaction.state.log", configs.to_vec())
+            (
+                "transaction.state.log.num.partitions",
+                "transaction.state.log.replication.factor",
+                configs.to_vec(),
+            )
         }
         topics::SHARE_GROUP_STATE => {
             let configs = [
@@ -42,7 +50,11 @@ pub fn creatable(config: &BrokerConfig, name: CompactString) -> CreatableTopic {
                 ),
                 ("retention.ms", "-1".into()),
             ];
-            ("share.coordinator.state.topic", configs.to_vec())
+            (
+                "share.coordinator.state.topic.num.partitions",
+                "share.coordinator.state.topic.replication.factor",
+                configs.to_vec(),
+            )
         }
         _ => return of_clients(config, name),
     };
@@ -54,8 +66,8 @@ pub fn creatable(config: &BrokerConfig, name: CompactString) -> CreatableTopic {
         });
     CreatableTopic {
         name,
-        num_partitions: int(&format!("{prefix}.num.partitions")),
-        replication_factor: to_short(int(&format!("{prefix}.replication.factor"))),
+        num_partitions: int(partitions_key),
+        replication_factor: to_short(int(replicas_key)),
         configs: configs.collect(),
         ..CreatableTopic::default()
     }

@@ -7,6 +7,7 @@ use crate::monitoring::{Connections, MonitoredNode, PageHost};
 use crate::registry_host::HostedRegistry;
 use crate::services::Services;
 use ottla_config::broker::{HTTP_CLIENT_LISTENER, HTTP_LISTENER, HTTP_WRITES};
+use ottla_config::value::Value;
 use ottla_config::voters::Address;
 use ottla_config::{BrokerConfig, ConfigError};
 use ottla_page::{OwnListener, Page, Writes};
@@ -62,7 +63,7 @@ pub fn bind(config: &BrokerConfig, ports: &sockets::Ports) -> Result<Option<Http
         socket,
         _starting: starting,
         address: bound,
-        writes: writes(config, bound)?,
+        writes: writes(config, bound),
     }))
 }
 
@@ -81,15 +82,11 @@ fn check_client_listener(config: &BrokerConfig) -> Result<(), ConfigError> {
     }
 }
 
-fn writes(config: &BrokerConfig, address: SocketAddr) -> Result<Writes, ConfigError> {
-    match config.given().get(HTTP_WRITES).map(|text| text.trim()) {
-        None if address.ip().to_canonical().is_loopback() => Ok(Writes::Direct),
-        None => Ok(Writes::Off),
-        Some(text) if text.eq_ignore_ascii_case("true") => Ok(Writes::On),
-        Some(text) if text.eq_ignore_ascii_case("false") => Ok(Writes::Off),
-        Some(text) => Err(ConfigError::Invalid(format!(
-            "{HTTP_WRITES}={text}: true or false is needed"
-        ))),
+fn writes(config: &BrokerConfig, address: SocketAddr) -> Writes {
+    match config.values().get(HTTP_WRITES) {
+        Value::Null if address.ip().to_canonical().is_loopback() => Writes::Direct,
+        Value::Boolean(true) => Writes::On,
+        _ => Writes::Off,
     }
 }
 
@@ -172,9 +169,9 @@ mod tests {
                 .iter()
                 .map(|text| (HTTP_WRITES.to_owned(), text.to_string()))
                 .collect();
-            let config = BrokerConfig::from_properties(&given).unwrap();
+            let config = BrokerConfig::from_properties(&given).ok();
             assert_eq!(
-                writes(&config, address.parse().unwrap()).ok(),
+                config.map(|config| writes(&config, address.parse().unwrap())),
                 expected,
                 "{address} {setting:?}"
             );

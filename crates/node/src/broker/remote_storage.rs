@@ -17,7 +17,10 @@ pub(super) fn open(options: &NodeOptions, clock: &SharedClock) -> Result<Option<
     let Some(settings) = Settings::read(&options.config)? else {
         return Ok(None);
     };
-    settings.warnings.iter().for_each(|warning| warn!("{warning}"));
+    if !settings.ignored.is_empty() {
+        let names = settings.ignored.join(", ");
+        warn!("These settings of tiered storage have no effect in Ottla: {names}");
+    }
     let store = options.store.clone().map_or_else(|| settings.location.open(), Ok)?;
     Ok(Some(Tier::new(settings, store, clock.clone())))
 }

@@ -32,6 +32,7 @@ impl GroupCoordinators {
             linger,
             timeout: milliseconds(timeout),
             jobs: usize::try_from(jobs).unwrap_or(1),
+            load_bytes: own.values().int("offsets.load.buffer.size").unsigned_abs(),
         };
         GroupCoordinators {
             topic: Topic::new(CONSUMER_OFFSETS, Groups::new, host, tuning),

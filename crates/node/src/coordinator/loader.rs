@@ -17,8 +17,6 @@ use std::panic;
 use std::panic::AssertUnwindSafe;
 use tracing::error;
 
-/// Number of bytes that are read at once.
-const CHUNK_BYTES: u32 = 4 << 20;
 /// Maximum size of a decompressed batch. Internal topics hold small records, so their batches are never larger.
 const BODY_LIMIT: usize = 256 << 20;
 /// With more bad records than this, the fault is in the program and not in the records, so loading fails.
@@ -36,7 +34,11 @@ enum Event<'a, R> {
 
 /// Creates a coordinator and applies all records of the partition. If a record causes a panic, loading starts again
 /// without that record.
-pub(crate) fn load<M: Machine<Record: Written>>(partition: &Partition, make: impl Fn() -> M) -> Result<M, String> {
+pub(crate) fn load<M: Machine<Record: Written>>(
+    partition: &Partition,
+    read_bytes: u32,
+    make: impl Fn() -> M,
+) -> Result<M, String> {
     let mut left_out = BTreeSet::new();
     loop {
         let mut machine = make();
@@ -55,7 +57,7 @@ pub(crate) fn load<M: Machine<Record: Written>>(partition: &Partition, make: imp
                 Event::Ended(producer, committed) => machine.transaction_ended(producer, committed),
             }
         };
-        let replayed = panic::catch_unwind(AssertUnwindSafe(|| replay(partition, apply)));
+        let replayed = panic::catch_unwind(AssertUnwindSafe(|| replay(partition, read_bytes, apply)));
         match (replayed, last) {
             (Ok(replayed), _) => return replayed.map(|()| machine),
             (Err(_), Some(offset)) if left_out.len() < MAX_LEFT_OUT => {
@@ -68,7 +70,11 @@ pub(crate) fn load<M: Machine<Record: Written>>(partition: &Partition, make: imp
 }
 
 /// Passes all events in a partition to `apply`, with their offsets.
-fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event<'_, R>)) -> Result<(), String> {
+fn replay<R: Written>(
+    partition: &Partition,
+    read_bytes: u32,
+    mut apply: impl FnMut(Offset, Event<'_, R>),
+) -> Result<(), String> {
     let Ok(log) = partition.log_for_clients() else {
         return Err("its log lacks records, so it waits for the other replicas".into());
     };
@@ -83,7 +89,7 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
     let mut open: BTreeMap<ProducerId, Offset> = BTreeMap::new();
     while next < end {
         let before = next;
-        let read = log.read(next, CHUNK_BYTES, true, end);
+        let read = log.read(next, read_bytes, true, end);
         match read.and_then(|slice| Ok((slice.bytes()?, slice))) {
             Ok((bytes, slice)) => {
                 if slice.first_offset > next {
@@ -242,7 +248,7 @@ mod tests {
             }
             let brokers = Arc::new(Brokers::new(1, Arc::new(ManualClock::at(0))));
             let partition = Partition::new("t".into(), Uuid::ONE, 0, log.clone(), brokers);
-            let replayed = replay(&partition, |_, _: Event<'_, <Groups as Machine>::Record>| {});
+            let replayed = replay(&partition, 1 << 20, |_, _: Event<'_, <Groups as Machine>::Record>| {});
             assert_eq!((replayed.is_ok(), log.recovery_point()), (can_flush, can_flush.into()));
         }
     }
@@ -309,7 +315,7 @@ mod tests {
                 ended.push((producer, committed));
             }
         };
-        replay(&partition, note).unwrap();
+        replay(&partition, 1 << 20, note).unwrap();
         ended
     }
 

@@ -44,6 +44,8 @@ pub struct CoordinatorFactory<M: Machine> {
     pub time_limit: Duration,
     /// How many background tasks (`BackgroundJob`) run at the same time.
     pub jobs: usize,
+    /// The size of one read while a coordinator is loaded. A larger batch is read alone.
+    pub load_bytes: u32,
 }
 
 /// Builds the input of one decision, for the coordinator of this partition.
@@ -337,7 +339,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         }
         let this = self.clone();
         let partition = shard.partition.clone();
-        let loaded = system::spawn_blocking(move || loader::load(&partition, &this.maker.machine));
+        let loaded =
+            system::spawn_blocking(move || loader::load(&partition, this.maker.load_bytes, &this.maker.machine));
         let loaded = loaded.await;
         let mut state = shard.lock();
         let machine = match loaded {

@@ -32,6 +32,7 @@ impl ShareCoordinators {
             linger: Linger::of_ms(int("share.coordinator.append.linger.ms")),
             timeout: milliseconds(int("share.coordinator.write.timeout.ms")),
             jobs: 1,
+            load_bytes: int("share.coordinator.load.buffer.size").unsigned_abs(),
         };
         ShareCoordinators {
             topic: Topic::new(SHARE_GROUP_STATE, ShareStates::default, host, tuning),

@@ -58,6 +58,7 @@ pub struct Tuning {
     pub linger: Linger,
     pub timeout: Duration,
     pub jobs: usize,
+    pub load_bytes: u32,
 }
 
 /// An internal topic and the coordinators of its partitions.
@@ -94,6 +95,7 @@ impl<M: Machine<Record: Written>> Topic<M> {
             linger: tuning.linger,
             time_limit: tuning.timeout,
             jobs: tuning.jobs,
+            load_bytes: tuning.load_bytes,
         };
         Topic {
             name,

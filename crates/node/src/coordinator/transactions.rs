@@ -41,12 +41,16 @@ pub struct TransactionCoordinators {
 impl TransactionCoordinators {
     /// Must be called within a tokio runtime.
     pub fn new(host: &Host) -> TransactionCoordinators {
-        let timeout = (host.config)().request_timeout_ms();
+        let config = (host.config)();
         let tuning = Tuning {
             compression: Compression::NONE,
             linger: Linger::WhileBusy,
-            timeout: milliseconds(timeout),
+            timeout: milliseconds(config.request_timeout_ms()),
             jobs: MAX_JOBS,
+            load_bytes: config
+                .values()
+                .int("transaction.state.log.load.buffer.size")
+                .unsigned_abs(),
         };
         let needs_endings = Arc::new(AtomicBool::new(true));
         let are_needed = needs_endings.clone();

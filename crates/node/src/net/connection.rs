@@ -602,6 +602,10 @@ impl Connection {
         let mut has_waited = false;
         loop {
             if let Some(size) = frame_size(&buffer, largest)? {
+                let memory = &self.services.process.request_memory;
+                if size > LARGE_FRAME && share.is_none() && memory.is_full_for(&self.peer, &buffer[4..], size) {
+                    Box::pin(self.with_timeout(memory.until_queue_has_room())).await?;
+                }
                 // The memory is reserved before the rest of the frame is read.
                 if share.is_none()
                     && let Some(budget) = self.budget_for(&buffer[4..], size, incoming)

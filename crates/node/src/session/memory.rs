@@ -2,7 +2,8 @@
 //! its frame, and so may its response.
 //!
 //! Before such a request is decoded, it reserves an estimate of what it will need, and waits while that much is not
-//! free. This is separate from `queued.max.request.bytes` (`net/budget.rs`), which counts only the frames.
+//! free. Once `queued.max.requests` of them wait, no more are read. This is separate from `queued.max.request.bytes`
+//! (`net/budget.rs`), which counts only the frames.
 
 use crate::session::peer::Peer;
 use ottla_messages::Message;
@@ -63,16 +64,19 @@ pub struct RequestMemory {
     /// For requests that the controller handles. If there is no controller, they hold their memory for long, and
     /// must not delay other requests.
     free_for_changes: Semaphore,
+    /// One permit for each further request that may wait for its memory.
+    queue: Semaphore,
 }
 
-impl Default for RequestMemory {
-    fn default() -> RequestMemory {
+impl RequestMemory {
+    pub fn new(max_queued: usize) -> RequestMemory {
         let all = ottla_system::memory_budget(ALL << 10) >> 10;
         RequestMemory {
             all,
             free: Semaphore::new(all),
             free_for_small: Semaphore::new((all / 4).max(LITTLE)),
             free_for_changes: Semaphore::new(all),
+            queue: Semaphore::new(max_queued),
         }
     }
 }
@@ -115,8 +119,12 @@ const WAITING: [i16; 13] = [
 /// Whether the response may be so large that the request has to reserve memory, and to wait until clients have read
 /// earlier responses.
 pub fn is_needed(frame: &[u8]) -> bool {
-    let is_of = |key: &i16| frame.starts_with(&key.to_be_bytes());
-    let is_large = frame.len() > LARGE_FRAME || (frame.len() > FEW_CONFIGS && is_of(&DescribeConfigsRequest::KEY));
+    is_needed_for(frame, frame.len())
+}
+
+fn is_needed_for(head: &[u8], size: usize) -> bool {
+    let is_of = |key: &i16| head.starts_with(&key.to_be_bytes());
+    let is_large = size > LARGE_FRAME || (size > FEW_CONFIGS && is_of(&DescribeConfigsRequest::KEY));
     is_large && !WAITING.iter().any(is_of)
 }
 
@@ -129,6 +137,15 @@ impl RequestMemory {
             return None;
         }
         self.reserve(key, frame.len()).await
+    }
+
+    /// Whether the rest of a request that begins with `head` must stay unread for now, because the queue is full.
+    pub fn is_full_for(&self, peer: &Peer, head: &[u8], size: usize) -> bool {
+        self.queue.available_permits() == 0 && !peer.controller && head.len() >= 2 && is_needed_for(head, size)
+    }
+
+    pub async fn until_queue_has_room(&self) {
+        drop(self.queue.acquire().await);
     }
 
     async fn reserve(&self, key: i16, length: usize) -> Option<SemaphorePermit<'_>> {
@@ -144,7 +161,11 @@ impl RequestMemory {
         } else {
             &self.free
         };
-        // The semaphore is never closed.
+        if let Ok(reserved) = free.try_acquire_many(size as u32) {
+            return Some(reserved);
+        }
+        // The semaphores are never closed.
+        let _queued = self.queue.acquire().await;
         free.acquire_many(size as u32).await.ok()
     }
 }
@@ -157,7 +178,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_small_request_does_not_wait_for_one_that_has_reserved_everything() {
-        let memory = RequestMemory::default();
+        let memory = RequestMemory::new(1);
         let _everything = memory.reserve(DescribeConfigsRequest::KEY, 10 << 20).await;
         let small = memory.reserve(DescribeConfigsRequest::KEY, 1_000);
         assert!(timeout(Duration::from_secs(60), small).await.is_ok());

@@ -189,9 +189,12 @@ impl Given<'_> {
         }
         let key = "sasl.oauthbearer.assertion.private.key.file";
         let mut claims = Vec::new();
-        for name in ["aud", "iss", "sub"] {
-            let text = self.text(&format!("sasl.oauthbearer.assertion.claim.{name}"))?;
-            claims.extend(text.map(|text| (name.to_owned(), Json::Text(text))));
+        for (name, key) in [
+            ("aud", "sasl.oauthbearer.assertion.claim.aud"),
+            ("iss", "sasl.oauthbearer.assertion.claim.iss"),
+            ("sub", "sasl.oauthbearer.assertion.claim.sub"),
+        ] {
+            claims.extend(self.text(key)?.map(|text| (name.to_owned(), Json::Text(text))));
         }
         Ok(Assertion::Signed(Box::new(Signing {
             algorithm: self.needed("sasl.oauthbearer.assertion.algorithm")?.to_uppercase(),

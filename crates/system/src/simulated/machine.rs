@@ -210,6 +210,10 @@ pub fn bind(address: SocketAddr, _: SocketOptions) -> io::Result<TcpListener> {
     TcpListener::bind(address)
 }
 
+pub fn set_receive_buffer(_: &TcpStream, _bytes: usize) -> std::io::Result<()> {
+    Ok(())
+}
+
 /// Simulated machines have enough memory for their sockets.
 pub fn memory_of_socket(_: &TcpStream) -> usize {
     0

@@ -33,7 +33,7 @@ fn the_class_chooses_the_layout() {
     ] {
         let settings = read(&properties).unwrap().unwrap();
         assert_eq!(settings.location.to_string(), "file:///tier");
-        assert_eq!((settings.layout, settings.warnings), (layout, vec![]));
+        assert_eq!((settings.layout, settings.ignored), (layout, vec![]));
     }
 }
 
@@ -62,20 +62,13 @@ fn what_ottla_lacks_is_an_error() {
 }
 
 #[test]
-fn tuning_gives_one_warning() {
+fn tuning_of_the_plugins_is_ignored() {
     let keys = [
-        "remote.log.reader.threads",
         "rsm.config.fetch.chunk.cache.size",
         "rlmm.config.remote.log.metadata.producer.acks",
     ];
-    let warnings = read(&format!("{URL} {}=1", keys.join("=1 ")))
-        .unwrap()
-        .unwrap()
-        .warnings;
-    assert!(
-        matches!(&warnings[..], [only] if only.ends_with(&keys.join(", "))),
-        "{warnings:?}"
-    );
+    let settings = read(&format!("{URL} {}=1", keys.join("=1 "))).unwrap().unwrap();
+    assert_eq!(settings.ignored, keys);
 }
 
 #[test]

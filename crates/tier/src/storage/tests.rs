@@ -143,3 +143,18 @@ async fn a_call_that_hangs_fails() {
     let result = storage.call::<()>(Box::pin(std::future::pending())).await;
     assert!(matches!(result, Err(StoreError::Unavailable(_))));
 }
+
+#[tokio::test]
+async fn a_read_waits_while_the_limit_of_reads_is_reached() {
+    let [(_, storage), _] = both_layouts();
+    let segment = segment(5);
+    copy(&storage, &segment, 5, indexes("")).await.unwrap();
+    storage.limit_reads(Some(1));
+    let reads = storage.reads.lock().clone().unwrap();
+    let running = reads.acquire().await;
+    let mut read = std::pin::pin!(storage.read(&segment, 0..5));
+    let mut task = std::task::Context::from_waker(std::task::Waker::noop());
+    assert!(read.as_mut().poll(&mut task).is_pending());
+    drop(running);
+    assert_eq!(read.await.unwrap(), "xxxxx");
+}

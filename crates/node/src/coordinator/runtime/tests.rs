@@ -155,6 +155,7 @@ impl Scene {
             linger,
             time_limit: Duration::from_secs(1 << 20),
             jobs: 1,
+            load_bytes: 1 << 20,
         };
         let scene = Scene {
             coordinators: Coordinators::new(maker, Arc::new(ManualClock::at(NOW))),
