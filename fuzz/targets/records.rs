@@ -59,6 +59,7 @@ pub fn validated(data: &[u8]) {
         Some(Compression::of(Codec::Lz4)),
     ] {
         let rules = BatchRules {
+            max_decompressed_bytes: u32::MAX,
             max_message_bytes: LIMIT as u32,
             log_append_time: header.base_offset & 1 == 1,
             timestamp_before_max_ms: i64::MAX,

@@ -52,6 +52,8 @@ impl<'a> Record<'a> {
 /// Fields of a record that validation needs. Keys and values are skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Skimmed {
+    /// The size of the record, without this field.
+    pub length: u32,
     pub attributes: i8,
     pub timestamp_delta: i64,
     pub offset_delta: i32,
@@ -63,7 +65,7 @@ pub struct Skimmed {
 /// Skips one record. Its length must be exact, because consumers rely on it.
 #[inline(always)]
 pub fn skim(source: &mut (impl Source + ?Sized)) -> Option<Skimmed> {
-    let length = u64::try_from(source.varint()?).ok()?;
+    let length = u32::try_from(source.varint()?).ok()?;
     let start = source.taken();
     let attributes = source.byte()? as i8;
     let timestamp_delta = source.varlong()?;
@@ -79,8 +81,9 @@ pub fn skim(source: &mut (impl Source + ?Sized)) -> Option<Skimmed> {
         source.skip(usize::try_from(key).ok()?)?;
         skip_nullable(source)?;
     }
-    let whole = source.taken().wrapping_sub(start) == length;
+    let whole = source.taken().wrapping_sub(start) == u64::from(length);
     whole.then_some(Skimmed {
+        length,
         attributes,
         timestamp_delta,
         offset_delta,

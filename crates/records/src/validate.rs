@@ -31,6 +31,8 @@ pub enum Origin {
 pub struct BatchRules {
     /// Limit for the whole batch, both as it was received and after recompression.
     pub max_message_bytes: u32,
+    /// Limit for each record of a compressed batch.
+    pub max_decompressed_bytes: u32,
     /// Whether the broker's time replaces the producer's timestamps. The next two limits then do not apply.
     pub log_append_time: bool,
     pub timestamp_before_max_ms: i64,
@@ -409,7 +411,18 @@ impl Check<'_> {
             Err(rejection) => return Some(Err(rejection)),
         };
         let mut stream = Stream::new(BufReader::with_capacity(WINDOW, plain.take(limit)));
-        let walk = self.walk_with(|| skim_stream(&mut stream), kind);
+        let max = self.rules.max_decompressed_bytes;
+        let mut length = 0;
+        let next = || {
+            let record = skim_stream(&mut stream)?;
+            length = record.length;
+            (length <= max || self.origin != Origin::Client).then_some(record)
+        };
+        let walk = self.walk_with(next, kind);
+        if walk.is_err() && length > max {
+            let message = format!("A record has {length} bytes, and max.decompressed.message.bytes is {max}");
+            return Some(self.refuse(message));
+        }
         // Read to the end before deciding. Some codecs report an error only after the last record.
         let rest = if walk.is_ok() { stream.byte() } else { None };
         let left = stream.input().get_ref().limit();
@@ -683,6 +696,7 @@ mod tests {
 
     fn rules() -> BatchRules {
         BatchRules {
+            max_decompressed_bytes: u32::MAX,
             max_message_bytes: 10_000,
             log_append_time: false,
             timestamp_before_max_ms: i64::MAX,

@@ -27,6 +27,9 @@ pub struct LogSettings {
     pub tiering: Tiering,
     pub local_retention_ms: i64,
     pub local_retention_bytes: i64,
+    /// A segment is copied at this age, or once so many bytes follow it (KIP-1241). -1 is never reached.
+    pub copy_lag_ms: i64,
+    pub copy_lag_bytes: i64,
     pub file_delete_delay_ms: i64,
     pub flush_messages: i64,
     pub flush_ms: i64,
@@ -56,6 +59,7 @@ impl Default for LogSettings {
         LogSettings {
             batches: BatchRules {
                 max_message_bytes: 1_048_588,
+                max_decompressed_bytes: 2_147_483_639,
                 log_append_time: false,
                 timestamp_before_max_ms: i64::MAX,
                 timestamp_after_max_ms: 3_600_000,
@@ -75,6 +79,8 @@ impl Default for LogSettings {
             tiering: Tiering::Off,
             local_retention_ms: 7 * DAY_MS,
             local_retention_bytes: -1,
+            copy_lag_ms: 0,
+            copy_lag_bytes: -1,
             file_delete_delay_ms: 60_000,
             flush_messages: i64::MAX,
             flush_ms: i64::MAX,

@@ -14,6 +14,7 @@ use crate::log::integrity::repair::has_changed;
 use crate::log::producers::Producers;
 use crate::log::read::ReadError;
 use crate::log::replica::{Log, Writer, bytes_of, half_done, segment_of};
+use crate::log::retention::latest_time;
 use crate::log::settings::Tiering;
 use crate::log::start::{self, StoredStart};
 use crate::storage::epoch_checkpoint::EpochEntry;
@@ -206,6 +207,28 @@ impl Log {
         let offsets = segment.base_offset.max(self.local_start())..next.base_offset;
         let is_ready = offsets.end <= self.last_stable_offset() && !self.needs_replay();
         (is_ready && self.settings().tiering == Tiering::Copying).then(|| (offsets, segment.size()))
+    }
+
+    /// Whether the segment with this offset is too recent for a copy. If so, the log is due again when its time comes.
+    /// This may read a file.
+    pub fn delays_copy(&self, offset: Offset, now: Timestamp) -> bool {
+        let (settings, segments) = (self.settings(), self.segments());
+        let [segment, later @ ..] = &segments[segment_of(&segments, offset)..] else {
+            return false;
+        };
+        if settings.copy_lag_ms == 0 || u64::try_from(settings.copy_lag_bytes).is_ok_and(|lag| bytes_of(later) >= lag) {
+            return false;
+        }
+        if settings.copy_lag_ms < 0 {
+            return true;
+        }
+        // A timestamp in the future must not delay the copy.
+        let age = latest_time(segment).map(|time| now.saturating_add(self.advanced_ms(segment)).saturating_sub(time));
+        let Some(age) = age.ok().filter(|age| (0..settings.copy_lag_ms).contains(age)) else {
+            return false;
+        };
+        self.tiering_due_at(now.saturating_add(settings.copy_lag_ms - age));
+        true
     }
 
     /// Reads a whole segment. Its indexes are built anew, because no checksum covers those on the disk, and nothing would

@@ -32,6 +32,8 @@ pub fn log_settings(topic: &TopicConfig, broker: &BrokerConfig) -> LogSettings {
         },
         local_retention_ms: topic.local_retention_ms,
         local_retention_bytes: topic.local_retention_bytes,
+        copy_lag_ms: topic.remote_copy_lag_ms,
+        copy_lag_bytes: topic.remote_copy_lag_bytes,
         file_delete_delay_ms: topic.file_delete_delay_ms,
         flush_messages: topic.flush_messages,
         flush_ms: topic.flush_ms,
@@ -66,6 +68,7 @@ pub fn protect_internal(topic: &str, has_own_size_limit: bool, settings: &mut Lo
 fn batch_rules(topic: &TopicConfig) -> BatchRules {
     BatchRules {
         max_message_bytes: unsigned(topic.max_message_bytes),
+        max_decompressed_bytes: unsigned(topic.max_decompressed_bytes),
         log_append_time: topic.timestamp_type == TimestampType::LogAppendTime,
         timestamp_before_max_ms: topic.timestamp_before_max_ms,
         timestamp_after_max_ms: topic.timestamp_after_max_ms,

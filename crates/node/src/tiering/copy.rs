@@ -42,7 +42,7 @@ impl RemoteLogManager {
             return Ok(());
         };
         let role = replica.partition.role();
-        let Some((unread, size)) = replica.log.next_to_copy().filter(|_| role.leads) else {
+        let Some((unread, size)) = replica.log.next_to_copy().filter(|_| role.leads && replica.is_copy_due) else {
             return Ok(());
         };
         let source = Source {

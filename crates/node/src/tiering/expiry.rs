@@ -38,6 +38,7 @@ impl RemoteLogManager {
             listed,
             remote,
             local_bytes,
+            ..
         }) = replica
         else {
             let expiry = retention.expire_all(&self.segments_of_deleted(key)?, now);

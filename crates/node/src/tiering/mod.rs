@@ -41,7 +41,7 @@ use tracing::debug;
 
 /// Visits are short, unless a disk is slow.
 const MAX_VISITS: i32 = 4;
-const MAX_FOLLOWER_STARTS: i32 = 8;
+const DEFAULT_FOLLOWER_STARTS: usize = 8;
 /// How often unused records and indexes are dropped from memory.
 const EVICTION_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -87,6 +87,8 @@ struct TieredReplica {
     remote: Arc<RemoteLog>,
     /// The size of the committed records that have no copy yet.
     local_bytes: u64,
+    /// Whether this broker has to copy a segment now.
+    is_copy_due: bool,
 }
 
 /// Runs until `stop` changes. A job that is interrupted leaves what a crash would.
@@ -105,7 +107,7 @@ pub async fn run(services: Arc<Services>, tier: Arc<Tier>, mut stop: watch::Rece
     });
     let working = async {
         tokio::join!(
-            manager.follow_quotas(),
+            manager.follow_limits(),
             manager.topic.follow(),
             manager.check_store(),
             manager.visit_changed(),
@@ -121,11 +123,7 @@ pub async fn run(services: Arc<Services>, tier: Arc<Tier>, mut stop: watch::Rece
                 BrokerConfig::remote_expiration_threads,
                 RemoteLogManager::expire
             ),
-            manager.work(
-                &tier.starts,
-                |_| MAX_FOLLOWER_STARTS,
-                RemoteLogManager::prepare_follower
-            ),
+            manager.work(&tier.starts, max_follower_starts, RemoteLogManager::prepare_follower),
         )
     };
     tokio::select! {
@@ -179,10 +177,7 @@ impl RemoteLogManager {
 
     async fn visit(self: Arc<Self>, key: PartitionKey) -> Result<(), JobError> {
         let replica = self.update(key).await?;
-        if replica
-            .as_ref()
-            .is_some_and(|replica| replica.partition.role().leads && replica.log.next_to_copy().is_some())
-        {
+        if replica.as_ref().is_some_and(|replica| replica.is_copy_due) {
             self.copies.push(key);
         }
         if let Some(expiry) = self.due_expiry(key, replica.as_ref()) {
@@ -244,7 +239,9 @@ impl RemoteLogManager {
             partition.wake_all();
         }
         let local_bytes = log.committed_bytes_from(remote.copied_end);
+        let to_copy = log.next_to_copy().filter(|_| partition.role().leads);
         Ok(TieredReplica {
+            is_copy_due: to_copy.is_some_and(|(offsets, _)| !log.delays_copy(offsets.start, self.clock.now())),
             partition,
             log,
             state,
@@ -284,11 +281,13 @@ impl RemoteLogManager {
         }
     }
 
-    async fn follow_quotas(&self) {
+    async fn follow_limits(&self) {
         let mut live = self.services.metadata.live.subscribe();
         live.mark_changed();
         while live.changed().await.is_ok() {
             let config = self.services.metadata.config();
+            let max_reads = config.limit_if_set("remote.log.reader.threads");
+            self.tier.storage.limit_reads(max_reads);
             self.tier.copy_quota.quota.lock().set_limit(Limit {
                 bytes_per_second: config.remote_copy_rate(),
                 windows: config.remote_copy_quota_window_num(),
@@ -301,6 +300,11 @@ impl RemoteLogManager {
             });
         }
     }
+}
+
+fn max_follower_starts(config: &BrokerConfig) -> i32 {
+    let max = config.limit_if_set("remote.log.manager.follower.thread.pool.size");
+    max.unwrap_or(DEFAULT_FOLLOWER_STARTS) as i32
 }
 
 /// Runs work that may wait for a disk.

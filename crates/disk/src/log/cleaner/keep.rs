@@ -22,8 +22,8 @@ pub struct Round<'a> {
     pub producers: &'a HashMap<ProducerId, LastBatch>,
     /// The first offset in the map. The records before it were mapped by earlier rounds.
     pub first_dirty: Offset,
-    /// The first offset that the round does not touch.
-    pub upper_bound: Offset,
+    /// The batch before it stays, so that consumers reach that offset.
+    pub high_watermark: Offset,
     /// Whether a delete horizon has passed.
     pub has_passed: &'a dyn Fn(Timestamp) -> bool,
 }
@@ -33,8 +33,8 @@ pub struct Round<'a> {
 pub struct BatchRetention {
     /// All records are dropped.
     pub drops_records: bool,
-    /// The batch header is kept even if no record is left, because it holds a producer's state or the last offset of
-    /// the round.
+    /// The batch header is kept even if no record is left, because it holds a producer's state or the last committed
+    /// offset.
     pub stays: bool,
     /// The batch is a transaction marker whose transaction has no records left.
     pub idle_marker: bool,
@@ -47,7 +47,7 @@ impl Round<'_> {
         let is_control = header.is_control();
         BatchRetention {
             drops_records: discarded && (!is_control || self.is_over(header)),
-            stays: self.is_last_of_producer(header) || header.next_offset() == self.upper_bound,
+            stays: self.is_last_of_producer(header) || header.next_offset() == self.high_watermark,
             idle_marker: discarded && is_control,
         }
     }
@@ -155,7 +155,7 @@ mod tests {
                 first_dirty: 13,
                 map: &map,
                 producers: &HashMap::new(),
-                upper_bound: 500,
+                high_watermark: 500,
                 has_passed: &|horizon| horizon <= NOW,
             };
             let bytes = batch();
@@ -177,14 +177,14 @@ mod tests {
     #[test]
     fn compaction_keeps_an_empty_batch_for_its_producer_state_or_its_last_offset() {
         let last = |data_offset, epoch| HashMap::from([(7, LastBatch { data_offset, epoch })]);
-        for (case, producers, control, upper_bound, stays) in [
+        for (case, producers, control, high_watermark, stays) in [
             ("a producer nobody knows", HashMap::new(), false, 500, false),
             ("its last batch", last(Some(12), 3), false, 500, true),
             ("not its last batch", last(Some(15), 3), false, 500, false),
             ("its last marker", last(None, 3), true, 500, true),
             ("a marker of an older epoch", last(None, 4), true, 500, false),
             ("data before its last marker", last(None, 3), false, 500, false),
-            ("the end of the round", HashMap::new(), false, 13, true),
+            ("the last committed batch", HashMap::new(), false, 13, true),
         ] {
             let mut header = Batch::parse(&batch()).unwrap().header;
             header.set_control(control);
@@ -193,7 +193,7 @@ mod tests {
                 first_dirty: 13,
                 map: &map,
                 producers: &producers,
-                upper_bound,
+                high_watermark,
                 has_passed: &|horizon| horizon <= NOW,
             };
             assert_eq!(round.batch(&header, false).stays, stays, "{case}");
@@ -218,7 +218,7 @@ mod tests {
                 first_dirty: 13,
                 map: &map,
                 producers: &HashMap::new(),
-                upper_bound: 500,
+                high_watermark: 500,
                 has_passed: &|horizon| horizon <= NOW,
             };
             let batch_retention = BatchRetention {

@@ -173,7 +173,7 @@ impl Work<'_> {
             map: &map,
             producers: &producers,
             first_dirty: dirt.first_dirty,
-            upper_bound: dirt.first_uncleanable,
+            high_watermark: self.log.high_watermark(),
             has_passed: &|horizon| {
                 advances
                     .backdate(horizon.saturating_sub(delay_ms))
@@ -276,7 +276,7 @@ impl Work<'_> {
         let all = self.log.segments();
         for segment in group {
             let next = all.iter().find(|next| next.base_offset > segment.base_offset);
-            let until = next.map_or(round.upper_bound, |next| next.base_offset);
+            let until = next.map_or(round.high_watermark, |next| next.base_offset);
             transactions.expect(self.log.aborted_transactions(segment.base_offset, until)?);
             self.each_batch(segment, 0, |work, batch| {
                 let before = cleaned.size();
