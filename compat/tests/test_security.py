@@ -84,6 +84,7 @@ def sasl_broker(stores):
         "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
         "sasl.oauthbearer.jwks.endpoint.url": f"file://{stores.dir}/keys.json",
         "sasl.oauthbearer.expected.audience": "ottla",
+        "sasl.oauthbearer.allow.unverified.issuer": "true",
         "super.users": "User:admin",
     }
     for listener in "listener.name.sasl_plaintext", "listener.name.sasl_ssl":
@@ -143,6 +144,7 @@ def test_nodes_log_in_to_each_other_with_tokens_and_renew_them(stores, provider,
     monkeypatch.setenv("JAVA_TOOL_OPTIONS", f"{ALLOW_URLS}{url}/keys,{url}/token")
     oauth = {
         "sasl.oauthbearer.expected.audience": "ottla",
+        "sasl.oauthbearer.allow.unverified.issuer": "true",
         "sasl.oauthbearer.jwks.endpoint.url": f"{url}/keys",
         "sasl.oauthbearer.token.endpoint.url": f"{url}/token",
     }

@@ -30,6 +30,7 @@ fn broker(folder: &Path, keys: &str) -> Start {
     users::broker(folder)
         .set("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,OAUTHBEARER")
         .set("sasl.oauthbearer.expected.audience", "ottla")
+        .set("sasl.oauthbearer.allow.unverified.issuer", "true")
         .set(&format!("{own}.server.callback.handler.class"), HANDLER)
         .set("sasl.oauthbearer.jwks.endpoint.url", keys)
 }

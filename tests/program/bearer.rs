@@ -24,6 +24,7 @@ pub fn broker(folder: &Path) -> Start {
         .set("listeners", "SASL_PLAINTEXT://127.0.0.1:0,PLAINTEXT://127.0.0.1:0")
         .set("sasl.enabled.mechanisms", "OAUTHBEARER")
         .set("sasl.oauthbearer.expected.audience", "ottla")
+        .set("sasl.oauthbearer.allow.unverified.issuer", "true")
         .set(
             "listener.name.sasl_plaintext.oauthbearer.sasl.server.callback.handler.class",
             HANDLER,
@@ -116,6 +117,16 @@ fn a_broker_that_cannot_verify_oauthbearer_tokens_does_not_start() {
         (broker(), "sasl.oauthbearer.jwks.endpoint.url is not set"),
         (broker().set(URL, &none), "it has no key for signatures"),
         (broker().set(URL, &missing), "No such file"),
+        (
+            broker().set(URL, &none).set("sasl.oauthbearer.expected.audience", ""),
+            "expected.audience is not set",
+        ),
+        (
+            broker()
+                .set(URL, &none)
+                .set("sasl.oauthbearer.allow.unverified.issuer", "false"),
+            "expected.issuer is not set",
+        ),
         (broker().set(URL, "http://127.0.0.1:1/"), "Connection refused"),
         (
             broker().set(URL, "ftp://127.0.0.1/"),

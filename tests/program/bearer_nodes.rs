@@ -55,6 +55,7 @@ fn secured(start: Start, provider: u16, token_url: &str, secret: &str) -> Start 
             &format!("http://127.0.0.1:{provider}/keys"),
         )
         .set("sasl.oauthbearer.expected.audience", "ottla")
+        .set("sasl.oauthbearer.allow.unverified.issuer", "true")
         .set("sasl.oauthbearer.clock.skew.seconds", "0")
         .set("sasl.oauthbearer.token.endpoint.url", token_url)
         .set("sasl.login.read.timeout.ms", "500")

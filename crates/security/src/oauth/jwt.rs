@@ -116,7 +116,7 @@ pub struct Bearer {
 
 /// Claims that a token must have besides its subject.
 pub struct Expected {
-    /// The token must be for one of these audiences. If there are none, only tokens without an audience are accepted.
+    /// The token must be for one of these audiences. If there are none, its audience is not checked.
     pub audiences: Vec<String>,
     /// The required value of the claim `iss`. `None` accepts any issuer.
     pub issuer: Option<String>,
@@ -235,15 +235,14 @@ pub(super) fn time_of(claims: &Json, name: &str) -> Result<Option<i64>, Security
     }
 }
 
-/// Checks the audience and the issuer. A token that names audiences is refused unless one of them is expected.
+/// Checks the audience and the issuer.
 fn check_origin(claims: &Json, expected: &Expected) -> Result<(), SecurityError> {
     let audiences = match given(claims, "aud")? {
         None => Vec::new(),
         Some(named) => texts(named).ok_or("its claim aud is malformed")?,
     };
     let is_known = |named: &&str| expected.audiences.iter().any(|own| own == named);
-    let nobody_minds = audiences.is_empty() && expected.audiences.is_empty();
-    if !nobody_minds && !audiences.iter().any(is_known) {
+    if !expected.audiences.is_empty() && !audiences.iter().any(is_known) {
         return Err("it is for another audience (its claim aud)".into());
     }
     if expected.issuer.is_some() && text_of(claims, "iss") != expected.issuer.as_deref() {

@@ -11,6 +11,7 @@ use crate::oauth::unsigned::UnsignedRules;
 use crate::{SecurityError, tls};
 use ottla_config::BrokerConfig;
 use ottla_config::broker::UNSIGNED_TOKENS;
+use ottla_config::value::Value;
 use ottla_http::client::file_of;
 use ottla_types::Timestamp;
 use std::collections::BTreeMap;
@@ -50,7 +51,7 @@ impl Tokens {
         };
         if expected.audiences.is_empty() {
             let key = "sasl.oauthbearer.expected.audience";
-            warn!("the listener {listener} accepts only tokens that name no audience: {key} is not set");
+            warn!("the listener {listener} does not check the audience of tokens: {key} is not set");
         }
         if expected.issuer.is_none() {
             let key = "sasl.oauthbearer.expected.issuer";
@@ -96,16 +97,35 @@ pub fn tokens(
     allowed("urls", "sasl.oauthbearer.jwks.endpoint.url", &url)?;
     let refuse = |reason| format!("sasl.oauthbearer.jwks.endpoint.url: {reason}");
     let place = place(url, refresh, login).map_err(refuse)?;
-    Ok(Tokens::Signed {
-        issuer: NodeKeys::of(config).issuers.at(&place).map_err(refuse)?,
-        expected: Expected {
-            audiences: value("sasl.oauthbearer.expected.audience")?.as_list().to_vec(),
-            issuer: text("sasl.oauthbearer.expected.issuer")?.filter(|name| !name.is_empty()),
-            skew: number("sasl.oauthbearer.clock.skew.seconds")?,
-            subject_claim: text("sasl.oauthbearer.sub.claim.name")?.unwrap_or_default(),
-            scope_claim: text("sasl.oauthbearer.scope.claim.name")?.unwrap_or_default(),
-        },
-    })
+    let expected = Expected {
+        audiences: value("sasl.oauthbearer.expected.audience")?.as_list().to_vec(),
+        issuer: text("sasl.oauthbearer.expected.issuer")?.filter(|name| !name.is_empty()),
+        skew: number("sasl.oauthbearer.clock.skew.seconds")?,
+        subject_claim: text("sasl.oauthbearer.sub.claim.name")?.unwrap_or_default(),
+        scope_claim: text("sasl.oauthbearer.scope.claim.name")?.unwrap_or_default(),
+    };
+    for (claim, is_missing, exemption) in [
+        (
+            "audience",
+            expected.audiences.is_empty(),
+            "sasl.oauthbearer.allow.unverified.audience",
+        ),
+        (
+            "issuer",
+            expected.issuer.is_none(),
+            "sasl.oauthbearer.allow.unverified.issuer",
+        ),
+    ] {
+        if is_missing && value(exemption)? != Value::Boolean(true) {
+            return Err(format!(
+                "the listener {listener} offers OAUTHBEARER, but sasl.oauthbearer.expected.{claim} is not set: set it, or \
+                 accept tokens with any {claim} by {exemption}=true"
+            )
+            .into());
+        }
+    }
+    let issuer = NodeKeys::of(config).issuers.at(&place).map_err(refuse)?;
+    Ok(Tokens::Signed { issuer, expected })
 }
 
 /// Where the provider's keys are read from, by the scheme of the URL. `login` can contain `ssl.*` options for HTTPS.
