@@ -110,7 +110,7 @@ impl Controller {
         let factor = topic.partitions().front().map(|partition| partition.replicas.len());
         let mut partitions = Vec::with_capacity(assignments.len());
         for (index, assignment) in (next_index(topic)..).zip(assignments) {
-            self.check_assignment(&assignment.broker_ids, factor)?;
+            self.check_assignment(&assignment.broker_ids, &[], factor)?;
             partitions.push(self.assigned_partition(index, &assignment.broker_ids)?);
         }
         Ok(partitions)

@@ -74,8 +74,14 @@ impl Controller {
             .collect()
     }
 
-    /// Checks a replica list that a user supplied. `count` is the number of replicas that each partition must have.
-    pub(super) fn check_assignment(&self, replicas: &[NodeId], count: Option<usize>) -> Result<(), Refusal> {
+    /// Checks a replica list that a user supplied. `count` is the number of replicas that each partition must have. The
+    /// `current` replicas may stay on cordoned brokers, so that these can be emptied one after the other.
+    pub(super) fn check_assignment(
+        &self,
+        replicas: &[NodeId],
+        current: &[NodeId],
+        count: Option<usize>,
+    ) -> Result<(), Refusal> {
         let refuse = |message: String| Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
         if replicas.is_empty() {
             return refuse("The manual partition assignment includes an empty replica list.".to_owned());
@@ -84,9 +90,14 @@ impl Controller {
         sorted.sort_unstable();
         let mut previous = None;
         for broker in &sorted {
-            if self.image().broker(*broker).is_none() {
+            let Some(registered) = self.image().broker(*broker) else {
                 return refuse(format!(
                     "The manual partition assignment includes broker {broker}, but no such broker is registered."
+                ));
+            };
+            if !registered.takes_new_replicas() && !current.contains(broker) {
+                return refuse(format!(
+                    "The manual partition assignment includes broker {broker}, but all its log directories are cordoned."
                 ));
             }
             if previous.replace(*broker) == Some(*broker) {

@@ -86,7 +86,7 @@ impl Controller {
         match &wanted.replicas {
             None => self.cancel_reassignment(topic, partition),
             Some(replicas) => {
-                self.check_assignment(replicas, None)?;
+                self.check_assignment(replicas, &partition.replicas, None)?;
                 if !factor_may_change {
                     check_factor(partition, replicas.len())?;
                 }

@@ -217,7 +217,7 @@ impl Controller {
                     "Found multiple manual partition assignments for partition {index}"
                 )));
             }
-            self.check_assignment(&assignment.broker_ids, factor)?;
+            self.check_assignment(&assignment.broker_ids, &[], factor)?;
             factor = Some(assignment.broker_ids.len());
             partitions.push(self.assigned_partition(index, &assignment.broker_ids)?);
         }
