@@ -10,6 +10,16 @@ use ottla_types::ErrorCode;
 use std::sync::Arc;
 use tracing::{info, warn};
 
+/// Why the state of a partition is wanted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    NewTopic,
+    /// The partition was added to a topic that the group reads.
+    Added,
+    /// The group has had a state for it.
+    Known,
+}
+
 /// The right to create, reset or delete the states of a group. Two tasks that did so at once could undo each other's work.
 pub struct Reservation<'a> {
     sharing: &'a SharePartitionManager,
@@ -79,11 +89,15 @@ impl SharePartitionManager {
         for (topic_id, partitions) in &wanted.partitions {
             for partition in partitions {
                 let key = ShareKey::new(group, *topic_id, *partition);
-                let is_known = known.get(topic_id).is_some_and(|known| known.contains(partition));
-                match self
-                    .initialize_one(&key, wanted.epoch, is_known, failure.is_none())
-                    .await
-                {
+                let is_in = |set: &PartitionSet| set.get(topic_id).is_some_and(|set| set.contains(partition));
+                let origin = if is_in(known) {
+                    Origin::Known
+                } else if is_in(&wanted.added) {
+                    Origin::Added
+                } else {
+                    Origin::NewTopic
+                };
+                match self.initialize_one(&key, wanted.epoch, origin, failure.is_none()).await {
                     Ok(()) => drop(done.entry(*topic_id).or_default().insert(*partition)),
                     Err(error) => failure = Some(error),
                 }
@@ -100,7 +114,7 @@ impl SharePartitionManager {
         &self,
         key: &ShareKey,
         state_epoch: i32,
-        is_known: bool,
+        origin: Origin,
         may_wait: bool,
     ) -> Result<(), ShareError> {
         let ask = async |operation| {
@@ -112,18 +126,19 @@ impl SharePartitionManager {
         };
         // The group may have lost the record that names this state. A new state would skip or repeat records.
         let stored = ask(StateOperation::ReadSummary).await?;
-        let newest_replaced = if is_known { 0 } else { state_epoch };
+        let newest_replaced = if origin == Origin::Known { 0 } else { state_epoch };
         if stored.start_offset >= 0 || stored.state_epoch > newest_replaced {
             return Ok(());
         }
-        if is_known {
+        if origin == Origin::Known {
             warn!(
                 "share group {} has lost its state for partition {} of the topic with id {}. It begins again at \
                  share.auto.offset.reset, and may skip or repeat records.",
                 key.group, key.partition, key.topic_id
             );
         }
-        let start_offset = -1;
+        // With -1, the first fetch applies `share.auto.offset.reset`.
+        let start_offset = if origin == Origin::Added { 0 } else { -1 };
         ask(StateOperation::Initialize {
             state_epoch,
             start_offset,

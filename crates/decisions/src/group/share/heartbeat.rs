@@ -170,6 +170,7 @@ impl ShareGroup {
             revision.to_initialize = SharePartitions {
                 epoch: self.membership.epoch,
                 partitions: self.partitions.initialized.clone(),
+                added: PartitionSet::new(),
             };
         }
         context.set_timer(self.session(id), settings.session_timeout_ms);
@@ -287,7 +288,12 @@ impl ShareGroup {
                 .records
                 .push(self.partitions_record(Some(changed.value(image))));
         }
-        revision.to_initialize = SharePartitions { epoch, partitions };
+        let added = self.added_among(&partitions);
+        revision.to_initialize = SharePartitions {
+            epoch,
+            partitions,
+            added,
+        };
         let is_settled = revision.records.is_empty()
             && epoch <= self.membership.target_epoch
             && self.partitions.initializing.is_empty();

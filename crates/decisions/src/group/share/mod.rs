@@ -54,6 +54,9 @@ pub struct ShareGroup {
     membership: Membership<Member, PartitionSet>,
     partitions: StatePartitions,
     // The remaining fields are not stored.
+    /// The partitions that each new topic had, until they have their states. A later coordinator does not know them, and
+    /// would rather deliver old records than skip new ones.
+    first_partitions: PartitionSet,
     hashes: TopicHashes,
     /// The offset of the metadata image with which a heartbeat found nothing to do for the group, unless it has changed.
     settled_at: Option<Offset>,
@@ -69,6 +72,7 @@ impl ShareGroup {
             id,
             membership: Membership::default(),
             partitions: StatePartitions::default(),
+            first_partitions: PartitionSet::new(),
             hashes: TopicHashes::default(),
             settled_at: None,
             initializing_until: Uptime::default(),

@@ -40,6 +40,8 @@ pub struct SharePartitions {
     /// The group epoch. It is the state epoch of new states.
     pub epoch: i32,
     pub partitions: PartitionSet,
+    /// Those of them that were added to a topic which the group already reads. They begin at their first record.
+    pub added: PartitionSet,
 }
 
 /// The partitions of a group, by how far their states are.
@@ -171,7 +173,35 @@ impl ShareGroup {
         let epoch = self.membership.epoch.saturating_add(i32::from(!records.is_empty()));
         records.extend((changed != self.partitions).then(|| self.partitions_record(Some(changed.value(image)))));
         write(context, records)?;
-        Ok(SharePartitions { epoch, partitions })
+        let added = PartitionSet::new();
+        Ok(SharePartitions {
+            epoch,
+            partitions,
+            added,
+        })
+    }
+
+    /// Of these partitions without a state, returns those that their topic did not have when the group began to read it.
+    pub(super) fn added_among(&mut self, partitions: &PartitionSet) -> PartitionSet {
+        let StatePartitions {
+            initializing,
+            initialized,
+            ..
+        } = &self.partitions;
+        self.first_partitions
+            .retain(|topic_id, _| initializing.contains_key(topic_id));
+        let mut added = PartitionSet::new();
+        for (topic_id, indexes) in partitions {
+            if !initialized.contains_key(topic_id) && !initializing.contains_key(topic_id) {
+                self.first_partitions.insert(*topic_id, indexes.clone());
+            }
+            let first = self.first_partitions.get(topic_id);
+            added.insert(
+                *topic_id,
+                first.map_or_else(|| indexes.clone(), |first| indexes - first),
+            );
+        }
+        added
     }
 }
 
