@@ -7,10 +7,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The API that Kafka 4.4 has added for streams groups. The broker does not serve it.
 const UPDATE_TOPOLOGY_DESCRIPTION: i64 = 93;
-/// StreamsGroupHeartbeat and StreamsGroupDescribe. The broker does not serve the version that Kafka 4.4 has added.
-const STREAMS_KEYS: [i64; 2] = [88, 89];
 /// API keys with the version that Kafka 4.4 has added.
-const ADDED_VERSIONS: &[(i64, i64)] = &[(18, 5), (28, 6), (42, 3)];
+const ADDED_VERSIONS: &[(i64, i64)] = &[(18, 5), (28, 6), (42, 3), (88, 1), (89, 1)];
 /// Features with their highest levels in Kafka 4.4 and in 4.3.1.
 const ADDED_LEVELS: &[(&str, (i64, i64))] = &[("metadata.version", (33, 30)), ("share.version", (2, 1))];
 const UNREGISTER_CONTROLLER: i64 = 94;
@@ -68,10 +66,6 @@ pub fn without_additions(message: &str, version: i16, answer: &mut Value) {
 fn without_unserved(answer: &mut Value) {
     if let Some(Value::Array(keys)) = answer.get_mut("api_keys") {
         keys.retain(|row| row["api_key"] != UPDATE_TOPOLOGY_DESCRIPTION);
-        let streams = keys
-            .iter_mut()
-            .filter(|row| STREAMS_KEYS.iter().any(|key| row["api_key"] == *key));
-        streams.for_each(|row| row["max_version"] = json!(0));
     }
 }
 

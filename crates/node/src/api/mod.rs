@@ -330,8 +330,8 @@ apis! {
     Broker write_share_group_state(coordinators) write_share_group_state_request::WriteShareGroupStateRequest 0..=1;
     Broker delete_share_group_state(coordinators) delete_share_group_state_request::DeleteShareGroupStateRequest 0..=0;
     Broker read_share_group_state_summary(coordinators) read_share_group_state_summary_request::ReadShareGroupStateSummaryRequest 0..=1;
-    Broker streams_group_heartbeat(metadata, controller, coordinators) streams_group_heartbeat_request::StreamsGroupHeartbeatRequest 0..=0;
-    Broker streams_group_describe(metadata, coordinators) streams_group_describe_request::StreamsGroupDescribeRequest 0..=0;
+    Broker streams_group_heartbeat(metadata, controller, coordinators) streams_group_heartbeat_request::StreamsGroupHeartbeatRequest 0..=1;
+    Broker streams_group_describe(metadata, coordinators) streams_group_describe_request::StreamsGroupDescribeRequest 0..=1;
     Broker describe_share_group_offsets(metadata, coordinators) describe_share_group_offsets_request::DescribeShareGroupOffsetsRequest 0..=1;
     Broker alter_share_group_offsets(metadata, controller, coordinators) alter_share_group_offsets_request::AlterShareGroupOffsetsRequest 0..=0;
     Broker delete_share_group_offsets(metadata, coordinators) delete_share_group_offsets_request::DeleteShareGroupOffsetsRequest 0..=0;

@@ -1,4 +1,4 @@
-//! StreamsGroupDescribe (key 89, v0): describes streams groups, with their topology and the tasks of each member
+//! StreamsGroupDescribe (key 89, v0–1): describes streams groups, with their topology and the tasks of each member
 //! (KIP-1071).
 
 use crate::api_common::duplicates::each_once;
@@ -11,6 +11,9 @@ use ottla_messages::streams_group_describe_request::StreamsGroupDescribeRequest;
 use ottla_messages::streams_group_describe_response::{DescribedGroup, StreamsGroupDescribeResponse};
 use ottla_types::ErrorCode;
 use std::collections::BTreeSet;
+
+/// Only a Java plugin could store the description of a topology (KIP-1331).
+const NOT_STORED: i8 = 1;
 
 pub async fn handle(
     cx: &Context,
@@ -27,11 +30,15 @@ pub async fn handle(
             Err(ErrorCode::UnsupportedVersion.into())
         };
         groups.push(match described {
-            Ok(group) if request.include_authorized_operations => DescribedGroup {
-                authorized_operations: cx.allowed_operations(Resource::Group(&group_id)),
-                ..group
-            },
-            Ok(group) => group,
+            Ok(mut group) => {
+                if request.include_authorized_operations {
+                    group.authorized_operations = cx.allowed_operations(Resource::Group(&group_id));
+                }
+                if request.include_topology_description {
+                    group.topology_description_status = NOT_STORED;
+                }
+                group
+            }
             Err(Refusal { error, message }) => DescribedGroup {
                 error_code: error.code(),
                 error_message: (message != error.text()).then(|| message.into()),

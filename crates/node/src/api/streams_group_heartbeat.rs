@@ -1,4 +1,4 @@
-//! StreamsGroupHeartbeat (key 88, v0): join, stay in or leave the group of a Kafka Streams application (KIP-1071).
+//! StreamsGroupHeartbeat (key 88, v0–1): join, stay in or leave the group of a Kafka Streams application (KIP-1071).
 //!
 //! The member that joins sends the application's topology. If its repartition topics and changelog topics are missing,
 //! each heartbeat tries to create them with the rights of its client. A later heartbeat finds them, and gets tasks.
@@ -71,7 +71,7 @@ async fn ask_group(
         check_topics(cx, topology)?;
     }
     let group = request.group_id.clone();
-    let command = Command::StreamsHeartbeat(cx.client(), Box::new(StreamsRequest::new(request)?));
+    let command = Command::StreamsHeartbeat(cx.client(), Box::new(StreamsRequest::new(request, cx.prefix.version)?));
     coordinators.of_group(&group, command, only!(StreamsHeartbeat)).await?
 }
 

@@ -66,7 +66,8 @@ impl ConsumerGroup {
         if self.settings(world).migration == Migration::Disabled {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
-        self.refuse_if_full(world, id).map_err(|refusal| refusal.error)?;
+        self.refuse_if_full(world, id, request.group_instance_id.as_deref())
+            .map_err(|refusal| refusal.error)?;
         let of_all = |name| self.index.protocols.get(name).copied().unwrap_or(0) == self.index.classic;
         let works = request.protocol_type == CONSUMER && request.protocols.iter().any(|known| of_all(&known.name));
         works.then_some(()).ok_or(ErrorCode::InconsistentGroupProtocol)

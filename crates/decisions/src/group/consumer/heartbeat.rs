@@ -78,7 +78,7 @@ impl ConsumerGroup {
         request: &ConsumerGroupHeartbeatRequest,
         fault: Option<&str>,
     ) -> Result<Outcome, Refusal> {
-        self.refuse_if_full(world, &request.member_id)?;
+        self.refuse_if_full(world, &request.member_id, request.instance_id.as_deref())?;
         let (member, replaces) = self.sender(request)?;
         let sender = HeartbeatSender {
             member: &member,
@@ -90,7 +90,7 @@ impl ConsumerGroup {
         let mut changes = Changes::default();
         let heard = self.update_member(world, &sender, &mut changes)?;
         // A pattern whose topics are not known yet increases the epoch later, when it has been matched.
-        let bump = heard.topics_changed || heard.regex == RegexChange::Known;
+        let bump = heard.topics_changed || heard.regex == RegexChange::Known || self.changes_assignor(world, &sender);
         let epoch = self.update_epoch(world, &sender, bump, &mut changes.records);
         let goal = self.update_target(world, epoch, &sender, &mut changes);
         let owned = request.topic_partitions.as_deref();
@@ -177,11 +177,7 @@ impl ConsumerGroup {
             && known.epoch() != LEAVE_FOR_NOW
             && !known.is_classic()
         {
-            let message = format!(
-                "Static member {id} with instance id {instance} cannot join the group because the instance id is owned by {} member.",
-                known.id
-            );
-            return Err(Refusal::new(ErrorCode::UnreleasedInstanceId, message));
+            return Err(Refusal::unreleased_instance(id, instance, &known.id));
         }
         Ok(self.newcomer(id, instance))
     }
@@ -214,16 +210,11 @@ impl ConsumerGroup {
     /// The static member with this instance id. If it has another member id by now, the caller was replaced and gets
     /// FENCED_INSTANCE_ID.
     pub(super) fn static_member(&self, instance: &str, id: &str) -> Result<&Member, Refusal> {
-        let member = self.with_instance(instance).ok_or_else(|| {
-            let message = format!("Instance id {instance} is unknown.");
-            Refusal::new(ErrorCode::UnknownMemberId, message)
-        })?;
+        let member = self
+            .with_instance(instance)
+            .ok_or_else(|| Refusal::unknown_instance(instance))?;
         if member.id != id {
-            let message = format!(
-                "Static member {id} with instance id {instance} was fenced by member {}.",
-                member.id
-            );
-            return Err(Refusal::new(ErrorCode::FencedInstanceId, message));
+            return Err(Refusal::fenced_instance(id, instance, &member.id));
         }
         Ok(member)
     }
@@ -232,8 +223,16 @@ impl ConsumerGroup {
         Refusal::unknown_member(&self.id, id)
     }
 
-    /// Refuses a new member if the group has reached `group.consumer.max.size`.
-    pub(super) fn refuse_if_full(&mut self, world: &CoordinatorInputs, id: &CompactString) -> Result<(), Refusal> {
+    /// Refuses a new member if the group has reached `group.consumer.max.size`. A static member that returns is not new.
+    pub(super) fn refuse_if_full(
+        &mut self,
+        world: &CoordinatorInputs,
+        id: &str,
+        instance: Option<&str>,
+    ) -> Result<(), Refusal> {
+        if instance.is_some_and(|instance| self.with_instance(instance).is_some()) {
+            return Ok(());
+        }
         let max = self.settings(world).max_size;
         self.membership.check_size("consumer", id, max)
     }

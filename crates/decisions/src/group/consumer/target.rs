@@ -192,6 +192,15 @@ impl ConsumerGroup {
         (changes, true)
     }
 
+    /// Whether most members ask for another assignor after this heartbeat than before.
+    pub(super) fn changes_assignor(&mut self, world: &CoordinatorInputs, sender: &HeartbeatSender<'_>) -> bool {
+        if sender.about.server_assignor == sender.member.about.server_assignor {
+            return false;
+        }
+        let asked = self.index.assignors.clone();
+        self.max_requested(world, &asked) != self.preferred_assignor(world, sender)
+    }
+
     /// The assignor that most members ask for; in a tie, the one that comes first in the configuration.
     fn preferred_assignor(&mut self, world: &CoordinatorInputs, sender: &HeartbeatSender<'_>) -> Assignor {
         let mut asked = self.index.assignors.clone();

@@ -22,6 +22,25 @@ impl Refusal {
         let message = format!("Member {member} is not a member of group {group}.");
         Refusal::new(ErrorCode::UnknownMemberId, message)
     }
+
+    pub fn unknown_instance(instance: &str) -> Refusal {
+        let message = format!("Instance id {instance} is unknown.");
+        Refusal::new(ErrorCode::UnknownMemberId, message)
+    }
+
+    /// A static member joins while `owner` still has its instance id.
+    pub fn unreleased_instance(member: &str, instance: &str, owner: &str) -> Refusal {
+        let message = format!(
+            "Static member {member} with instance id {instance} cannot join the group because the instance id is owned by {owner} member."
+        );
+        Refusal::new(ErrorCode::UnreleasedInstanceId, message)
+    }
+
+    /// A static member was replaced by `owner`.
+    pub fn fenced_instance(member: &str, instance: &str, owner: &str) -> Refusal {
+        let message = format!("Static member {member} with instance id {instance} was fenced by member {owner}.");
+        Refusal::new(ErrorCode::FencedInstanceId, message)
+    }
 }
 
 impl From<ErrorCode> for Refusal {

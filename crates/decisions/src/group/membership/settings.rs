@@ -2,6 +2,7 @@
 
 use crate::metadata::{ConfigMap, ConfigResource, CoordinatorInputs, ResourceKind};
 use compact_str::CompactString;
+use ottla_config::values::Values;
 use ottla_config::{BrokerConfig, Properties, group};
 use std::sync::Arc;
 
@@ -21,12 +22,17 @@ impl SettingsSource {
         }
     }
 
+    /// The values of all group keys. `None` if the group's own configs are invalid.
+    pub fn values(&self) -> Option<Values> {
+        let own = self.own.iter().flat_map(|own| own.iter());
+        let given: Properties = own.map(|(key, text)| (key.to_string(), text.to_string())).collect();
+        group::effective(&self.broker, &given).ok()
+    }
+
     /// Returns a function that looks up an integer by its group key. The group's own configs override the broker's; if
     /// they are invalid, the broker's apply.
     pub fn integers(&self) -> impl Fn(&str) -> i32 + use<> {
-        let own = self.own.iter().flat_map(|own| own.iter());
-        let given: Properties = own.map(|(key, text)| (key.to_string(), text.to_string())).collect();
-        let values = group::effective(&self.broker, &given).ok();
+        let values = self.values();
         let broker = self.broker.clone();
         move |name: &str| match &values {
             Some(values) => values.int(name),

@@ -75,6 +75,7 @@ impl StreamsGroup {
                     self.holders
                         .moved(&member.id, &member.standing, &CurrentTasks::default());
                 }
+                self.soft.task_offsets.remove(&key.member_id);
                 if self.is_empty() {
                     self.soft.shutdown_by = None;
                 }

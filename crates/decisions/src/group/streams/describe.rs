@@ -6,6 +6,7 @@ use crate::group::streams::tasks::{ROLES, Task, list};
 use crate::group::streams::topology::Topology;
 use crate::group::streams::{Member, STREAMS, StreamsGroup};
 use compact_str::CompactString;
+use ottla_config::group::STICKY;
 use ottla_messages::list_groups_response::ListedGroup;
 use ottla_messages::streams_group_describe_response::{
     self as described, Assignment, DescribedGroup, KeyValue, TaskIds,
@@ -45,6 +46,7 @@ impl StreamsGroup {
             group_epoch: self.membership.epoch,
             assignment_epoch: self.membership.target_epoch,
             topology: (self.topology.as_ref()).map(|known| topology(known, layout.map(|layout| &**layout))),
+            assignor_name: Some(STICKY.into()),
             members: members.into_iter().map(|member| self.describe_member(member)).collect(),
             ..Default::default()
         }
@@ -53,7 +55,10 @@ impl StreamsGroup {
     fn describe_member(&self, member: &Member) -> described::Member {
         let about = (*member.about).clone();
         let tags = about.client_tags.into_iter().map(|tag| (tag.key, tag.value));
+        let offsets = self.soft.task_offsets.get(&member.id).cloned().unwrap_or_default();
         described::Member {
+            task_offsets: offsets.restored.unwrap_or_default().to_vec(),
+            task_end_offsets: offsets.ends.unwrap_or_default().to_vec(),
             member_id: member.id.clone(),
             member_epoch: member.epoch(),
             instance_id: about.instance_id,

@@ -2,7 +2,7 @@
 
 use crate::group::context::CommandContext;
 use crate::group::groups::Group;
-use crate::group::membership::{JOIN, LEAVE, Refusal};
+use crate::group::membership::{JOIN, LEAVE, LEAVE_FOR_NOW, Refusal};
 use crate::group::streams::{StreamsGroup, StreamsHeartbeat, StreamsRequest, StreamsTargets, StreamsTimer};
 use crate::group::{Client, Groups};
 use ottla_messages::streams_group_describe_response::DescribedGroup;
@@ -17,12 +17,12 @@ impl Groups {
     ) -> Result<StreamsHeartbeat, Refusal> {
         let id = &request.fields.group_id;
         let records = match (self.groups.get_mut(id), request.fields.member_epoch) {
-            (Some(Group::Streams(group)), LEAVE) => return group.leave(context, request),
+            (Some(Group::Streams(group)), LEAVE | LEAVE_FOR_NOW) => return group.leave(context, request),
             (Some(Group::Streams(group)), _) => return group.stay(context, client, request, Vec::new()),
             (None, JOIN) => Vec::new(),
             // This is how an application moves from the classic protocol, after all its instances have stopped.
             (Some(Group::Classic(group)), JOIN) if group.is_empty() => vec![group.tombstone()],
-            (None, LEAVE) => return Err(not_found(format!("Group {id} not found."))),
+            (None, LEAVE | LEAVE_FOR_NOW) => return Err(not_found(format!("Group {id} not found."))),
             (None, _) => return Err(not_found(format!("Streams group {id} not found."))),
             (Some(_), _) => return Err(other_type(id)),
         };

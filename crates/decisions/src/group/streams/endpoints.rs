@@ -11,9 +11,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 impl StreamsGroup {
     /// One entry for each member that has an endpoint. `sender` is the member whose heartbeat the group has not stored
-    /// yet.
-    pub(super) fn endpoints(&self, topology: &Topology, image: &Image, sender: &Member) -> Vec<EndpointToPartitions> {
-        let others = self.membership.members.values().filter(|member| member.id != sender.id);
+    /// yet, and knows as `stored_id`.
+    pub(super) fn endpoints(
+        &self,
+        topology: &Topology,
+        image: &Image,
+        sender: &Member,
+        stored_id: &str,
+    ) -> Vec<EndpointToPartitions> {
+        let others = self.membership.members.values().filter(|member| member.id != stored_id);
         let entries = others.chain([sender]).filter_map(|member| {
             let endpoint = member.about.user_endpoint.as_ref()?;
             Some(EndpointToPartitions {

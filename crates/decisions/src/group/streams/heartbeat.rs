@@ -3,22 +3,23 @@
 //! `plan` goes through these steps, which only collect records:
 //! - It stores what the member reports about itself, and the topology if the group has none.
 //! - It matches the topology with the cluster's topics.
-//! - It increases the group epoch if the members, the topics or the number of standby replicas have changed.
+//! - It increases the group epoch if the members, the topics or the configs of the assignor have changed.
 //! - It computes the target assignment if that is due, and moves the member towards its part of it.
 //!
 //! Timers and soft state change only after the records were accepted, so a refused heartbeat leaves no trace.
 
 use crate::group::Client;
 use crate::group::context::CommandContext;
-use crate::group::membership::{JOIN, MemberState, Refusal, write};
+use crate::group::membership::{JOIN, LEAVE_FOR_NOW, MemberState, Refusal, write};
 use crate::group::records::Record;
+use crate::group::streams::admission::Admitted;
 use crate::group::streams::layout::Layout;
 use crate::group::streams::reconcile::Goal;
 use crate::group::streams::target::AssignmentInput;
 use crate::group::streams::tasks::{ROLES, list};
 use crate::group::streams::topology::Topology;
 use crate::group::streams::{
-    CachedLayout, Member, STREAMS, Settings, StreamsGroup, StreamsRequest, StreamsStatus, StreamsTimer,
+    CachedLayout, Member, Settings, StreamsGroup, StreamsRequest, StreamsStatus, StreamsTimer,
 };
 use crate::metadata::Image;
 use compact_str::ToCompactString;
@@ -62,11 +63,15 @@ impl StreamsGroup {
         mut records: Vec<Record>,
     ) -> Result<StreamsHeartbeat, Refusal> {
         let settings = self.settings(context.world);
-        let before = self.admit(request, &settings)?;
+        let admitted = self.admit(request, &settings)?;
+        let before = &admitted.member;
         let session = self.timer(StreamsTimer::Session(before.id.clone()));
-        let mut plan = self.plan(context, client, request, &before)?;
+        let mut plan = self.plan(context, client, request, &admitted)?;
         records.append(&mut plan.records);
         let written = write(context, records);
+        if let (Ok(()), Some(old)) = (written, &admitted.replaces) {
+            self.forget_predecessor(context, old);
+        }
         // A known member is alive, even if nothing can be written now.
         if written.is_ok() || self.membership.members.contains_key(&before.id) {
             context.set_timer(session, settings.session_timeout_ms);
@@ -85,33 +90,11 @@ impl StreamsGroup {
         if request.fields.shutdown_application {
             self.soft.shutdown_by.get_or_insert_with(|| before.id.clone());
         }
-        Ok(self.answer(context, request, &before, plan))
-    }
-
-    /// The member that sends this heartbeat, or a new one.
-    fn admit(&self, request: &StreamsRequest, settings: &Settings) -> Result<Member, Refusal> {
-        let (id, epoch) = (&request.fields.member_id, request.fields.member_epoch);
-        if let Some(member) = self.membership.members.get(id) {
-            member.standing.check_epoch(STREAMS, epoch, |assigned| {
-                let owned = request.owned();
-                owned.is_some_and(|mut owned| owned.all(|task| assigned.contains_key(&task)))
-            })?;
-            return Ok(member.clone());
+        if !request.task_offsets.is_empty() {
+            let known = self.soft.task_offsets.entry(before.id.clone()).or_default();
+            known.update(&request.task_offsets);
         }
-        if epoch != JOIN {
-            return Err(Refusal::unknown_member(&self.id, id));
-        }
-        self.membership.check_size(STREAMS, id, settings.max_size)?;
-        let about = StreamsGroupMemberMetadataValue {
-            instance_id: None,
-            rack_id: None,
-            topology_epoch: -1,
-            ..Default::default()
-        };
-        Ok(Member {
-            about: Arc::new(about),
-            ..Member::new(id.clone())
-        })
+        Ok(self.answer(context, request, &admitted, plan))
     }
 
     fn plan(
@@ -119,25 +102,28 @@ impl StreamsGroup {
         context: &CommandContext<'_>,
         client: &Client,
         request: &StreamsRequest,
-        before: &Member,
+        admitted: &Admitted,
     ) -> Result<Plan, Refusal> {
+        let before = &admitted.member;
         let settings = self.settings(context.world);
         let member = Member {
             about: Arc::new(request.updated(client, &before.about)),
             ..before.clone()
         };
-        let has_changed = member.about != before.about;
-        let mut records = Vec::from_iter(has_changed.then(|| self.member_record(&member.id, Some(&member.about))));
+        let mut records = self.succession_records(admitted);
+        if member.about != before.about {
+            records.push(self.member_record(&member.id, Some(&member.about)));
+        }
+        // If a static member returns with the id of another member, the tasks of that one are left without an owner.
+        let displaces = *admitted.stored_id() != member.id && self.membership.members.contains_key(&member.id);
+        let has_changed = displaces || needs_rebalance(&before.about, &member.about);
         let topology = self.agree_on_topology(request, &mut records)?;
         let (metadata_hash, layout) = self.layout(&topology, &context.world.image)?;
         check_owned(request, &layout)?;
         let mut metadata = StreamsGroupMetadataValue {
             metadata_hash,
             validated_topology_epoch: if layout.is_ready() { topology.epoch } else { -1 },
-            last_assignment_configs: Some(vec![LastAssignmentConfig {
-                key: "num.standby.replicas".into(),
-                value: settings.standby_replicas.to_compact_string(),
-            }]),
+            last_assignment_configs: Some(assignment_configs(&settings)),
             ..self.metadata.clone()
         };
         let mut epoch = self.membership.epoch;
@@ -154,7 +140,7 @@ impl StreamsGroup {
             layout,
             to_assign: None,
         };
-        let goal = self.update_target(context, epoch, &settings, &mut plan);
+        let goal = self.update_target(context, epoch, &settings, admitted.stored_id(), &mut plan);
         plan.member.standing = self.reconcile(&plan.member, &goal, request)?;
         if plan.member.standing != before.standing {
             plan.records
@@ -216,10 +202,17 @@ impl StreamsGroup {
     }
 
     /// Returns the member's target. If a new assignment is due, it is computed for all members.
-    fn update_target(&self, context: &CommandContext<'_>, epoch: i32, settings: &Settings, plan: &mut Plan) -> Goal {
+    fn update_target(
+        &self,
+        context: &CommandContext<'_>,
+        epoch: i32,
+        settings: &Settings,
+        stored_id: &str,
+        plan: &mut Plan,
+    ) -> Goal {
         let last = Goal {
             epoch: self.membership.target_epoch,
-            target: self.target(&plan.member.id),
+            target: self.target(stored_id),
         };
         let delayed =
             |why| StreamsStatus::AssignmentDelayed.with(format!("Assignment delayed due to the configured {why}."));
@@ -230,7 +223,7 @@ impl StreamsGroup {
         } else if !(self.membership).is_assignment_due(epoch, context.now(), settings.assignment_interval_ms) {
             plan.statuses.push(delayed("assignment interval"));
         } else {
-            let input = self.assignment_input(epoch, &plan.layout, settings, Some(&plan.member));
+            let input = self.assignment_input(epoch, &plan.layout, settings, Some((&plan.member, stored_id)));
             if !input.takes_long() {
                 let targets = input.assign();
                 plan.records.extend(self.target_records(&targets, context.now()));
@@ -245,7 +238,7 @@ impl StreamsGroup {
     /// Starts the rebalance timeout when a member is asked to revoke tasks, and stops it when it has done so.
     pub(super) fn watch_revocation(&self, context: &mut CommandContext<'_>, member: &Member) {
         let timer = self.timer(StreamsTimer::Rebalance(member.id.clone()));
-        if member.standing.state == MemberState::Unrevoked {
+        if member.standing.state == MemberState::Unrevoked && member.epoch() != LEAVE_FOR_NOW {
             context.set_timer(timer, member.about.rebalance_timeout_ms);
         } else {
             context.stop_timer(timer);
@@ -288,10 +281,11 @@ impl StreamsGroup {
         &mut self,
         context: &CommandContext<'_>,
         request: &StreamsRequest,
-        before: &Member,
+        admitted: &Admitted,
         mut plan: Plan,
     ) -> StreamsHeartbeat {
-        let member = &plan.member;
+        let (before, member) = (&admitted.member, &plan.member);
+        let settings = self.settings(context.world);
         let assigned = &member.standing.assigned;
         let has_news = request.fields.member_epoch == JOIN || *assigned != before.standing.assigned;
         let is_told = self.needs_tasks(context, request, member, has_news);
@@ -303,7 +297,7 @@ impl StreamsGroup {
             is_told.then(|| list(assigned.keys(), role, entry))
         });
         let endpoint = &member.about.user_endpoint;
-        if endpoint.is_some() && (has_news || *endpoint != before.about.user_endpoint) {
+        if *endpoint != before.about.user_endpoint || (endpoint.is_some() && has_news) {
             self.soft.endpoint_epoch = self.soft.endpoint_epoch.wrapping_add(1);
         }
         let knows_endpoints = request.fields.endpoint_information_epoch == self.soft.endpoint_epoch;
@@ -313,22 +307,66 @@ impl StreamsGroup {
                 "Streams group member {member} encountered a fatal error and requested a shutdown for the entire application."
             ))
         }));
+        plan.statuses
+            .extend(missing_tags(member, &settings).filter(|_| request.is_of_4_4));
         let response = StreamsGroupHeartbeatResponse {
             member_id: member.id.clone(),
             member_epoch: member.epoch(),
-            heartbeat_interval_ms: self.settings(context.world).heartbeat_interval_ms,
+            heartbeat_interval_ms: settings.heartbeat_interval_ms,
+            task_offset_interval_ms: if request.is_of_4_4 {
+                settings.task_offset_interval_ms
+            } else {
+                0
+            },
+            acceptable_recovery_lag: settings.acceptable_recovery_lag,
             status: Some(plan.statuses),
             active_tasks,
             standby_tasks,
             warmup_tasks,
             endpoint_information_epoch: self.soft.endpoint_epoch,
             partitions_by_user_endpoint: (!knows_endpoints)
-                .then(|| self.endpoints(&plan.topology, &context.world.image, member)),
+                .then(|| self.endpoints(&plan.topology, &context.world.image, member, admitted.stored_id())),
             ..Default::default()
         };
         let to_create = plan.layout.missing.clone();
         StreamsHeartbeat { response, to_create }
     }
+}
+
+/// A static member may change what the assignment does not depend on, such as its address.
+fn needs_rebalance(before: &StreamsGroupMemberMetadataValue, now: &StreamsGroupMemberMetadataValue) -> bool {
+    if now.instance_id.is_none() {
+        return before != now;
+    }
+    (
+        before.topology_epoch,
+        &before.rack_id,
+        &before.client_tags,
+        &before.process_id,
+    ) != (now.topology_epoch, &now.rack_id, &now.client_tags, &now.process_id)
+}
+
+fn assignment_configs(settings: &Settings) -> Vec<LastAssignmentConfig> {
+    let configs = [
+        ("num.standby.replicas", settings.standby_replicas.to_compact_string()),
+        ("rack.aware.assignment.tags", settings.rack_tags.join(",").into()),
+    ];
+    let set = configs.into_iter().filter(|(_, value)| !value.is_empty());
+    set.map(|(key, value)| LastAssignmentConfig { key: key.into(), value })
+        .collect()
+}
+
+fn missing_tags(member: &Member, settings: &Settings) -> Option<Status> {
+    let tags = &member.about.client_tags;
+    let is_missing = |name: &&str| tags.binary_search_by_key(name, |tag| &tag.key).is_err();
+    let missing = Vec::from_iter(settings.rack_tags.iter().map(String::as_str).filter(is_missing));
+    (!missing.is_empty()).then(|| {
+        StreamsStatus::MissingClientTags.with(format!(
+            "Missing required client tags for rack-aware standby assignment: [{}]. Configure them via \
+             'client.tag.<tagKey>' in your Streams config.",
+            missing.join(", ")
+        ))
+    })
 }
 
 fn stale_topology(member: &Member, topology: &Topology) -> Option<Status> {

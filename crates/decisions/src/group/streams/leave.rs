@@ -1,8 +1,9 @@
 //! Members leave the group, by themselves or after a timeout.
 
 use crate::group::context::CommandContext;
-use crate::group::membership::{MemberState, RETRY_MS, Refusal, write};
-use crate::group::streams::{StreamsGroup, StreamsHeartbeat, StreamsRequest, StreamsTimer};
+use crate::group::membership::{LEAVE_FOR_NOW, MemberState, RETRY_MS, Refusal, write};
+use crate::group::streams::tasks::TaskEpochs;
+use crate::group::streams::{CurrentTasks, Member, StreamsGroup, StreamsHeartbeat, StreamsRequest, StreamsTimer};
 use compact_str::CompactString;
 use ottla_messages::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
 use ottla_messages::streams_group_metadata_value::StreamsGroupMetadataValue;
@@ -21,10 +22,15 @@ impl StreamsGroup {
         if request.fields.shutdown_application && !self.is_empty() {
             self.soft.shutdown_by.get_or_insert_with(|| id.clone());
         }
-        if !self.membership.members.contains_key(id) {
-            return Err(Refusal::unknown_member(&self.id, id));
+        let member = match &request.fields.instance_id {
+            Some(instance) => self.static_member(instance, id)?,
+            None => (self.membership.members.get(id)).ok_or_else(|| Refusal::unknown_member(&self.id, id))?,
+        };
+        if request.fields.member_epoch == LEAVE_FOR_NOW {
+            self.leave_for_now(context, member)?;
+        } else {
+            self.fence(context, id)?;
         }
-        self.fence(context, id)?;
         Ok(StreamsHeartbeat {
             response: StreamsGroupHeartbeatResponse {
                 member_id: id.clone(),
@@ -33,6 +39,19 @@ impl StreamsGroup {
             },
             to_create: Arc::default(),
         })
+    }
+
+    /// A static member keeps its tasks until its session ends. Its successor may commit for them from its first epoch on.
+    fn leave_for_now(&self, context: &mut CommandContext<'_>, member: &Member) -> Result<(), ErrorCode> {
+        let standing = CurrentTasks {
+            epoch: LEAVE_FOR_NOW,
+            assigned: member.standing.assigned.keys().map(|task| (task.clone(), 0)).collect(),
+            revoking: TaskEpochs::new(),
+            ..*member.standing
+        };
+        write(context, vec![self.current_record(&member.id, Some(&standing))])?;
+        context.stop_timer(self.timer(StreamsTimer::Rebalance(member.id.clone())));
+        Ok(())
     }
 
     /// Handles a timer. It may be out of date, and then has no effect.
@@ -56,17 +75,17 @@ impl StreamsGroup {
             epoch: self.membership.epoch.saturating_add(1),
             ..self.metadata.clone()
         };
-        let records = vec![
-            self.current_record(id, None),
-            self.target_member_record(id, None),
-            self.member_record(id, None),
-            self.epoch_record(Some(metadata)),
-        ];
+        let mut records = Vec::from(self.member_tombstones(id));
+        records.push(self.epoch_record(Some(metadata)));
         write(context, records)?;
+        self.stop_member_timers(context, id);
+        Ok(())
+    }
+
+    pub(super) fn stop_member_timers(&self, context: &mut CommandContext<'_>, id: &CompactString) {
         for timer in [StreamsTimer::Session, StreamsTimer::Rebalance] {
             context.stop_timer(self.timer(timer(id.clone())));
         }
-        Ok(())
     }
 
     /// Starts the timers of a group that was just loaded. The log does not say since when a member is revoking tasks,

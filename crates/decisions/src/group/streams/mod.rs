@@ -4,10 +4,11 @@
 //! partition. Tasks are assigned once all topics exist with matching partition counts. As in a consumer group, members
 //! reach their targets in steps, and a task is assigned only after its last owner has revoked it.
 //!
-//! Begin with `heartbeat.rs`. `request.rs` validates what it gets, `layout.rs` matches the topology with the cluster's
-//! topics, `target.rs` and `assignor.rs` compute the target assignment, and `reconcile.rs` moves one member towards it.
-//! The state that survives a restart changes only in `apply.rs`.
+//! Begin with `heartbeat.rs`. `request.rs` validates what it gets, `admission.rs` finds its member, `layout.rs` matches
+//! the topology with the cluster's topics, `target.rs` and `assignor.rs` compute the target assignment, and
+//! `reconcile.rs` moves one member towards it. The state that survives a restart changes only in `apply.rs`.
 
+mod admission;
 mod apply;
 mod assignor;
 mod commit;
@@ -21,6 +22,7 @@ mod reconcile;
 mod request;
 mod status;
 mod target;
+mod task_offsets;
 mod tasks;
 #[cfg(test)]
 mod tests;
@@ -37,6 +39,7 @@ use crate::group::Timer;
 use crate::group::membership::{self, MemberAssignment, Membership, Refusal, SettingsSource, TopicHashes};
 use crate::group::streams::layout::Layout;
 use crate::group::streams::reconcile::Holders;
+use crate::group::streams::task_offsets::TaskOffsets;
 use crate::group::streams::tasks::{TaskEpochs, Tasks};
 use crate::group::streams::topology::Topology;
 use crate::metadata::CoordinatorInputs;
@@ -88,6 +91,8 @@ struct SoftState {
     identity: Arc<()>,
     /// Members that have reported other tasks than they are assigned, with the time of that report.
     out_of_step: BTreeMap<CompactString, Uptime>,
+    /// What members have last reported about their state stores. It is only shown to tools.
+    task_offsets: BTreeMap<CompactString, TaskOffsets>,
     settings: Option<(SettingsSource, Settings)>,
     hashes: TopicHashes,
     layout: Option<CachedLayout>,
@@ -110,7 +115,7 @@ struct CachedLayout {
 }
 
 /// The configuration of one group.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 struct Settings {
     session_timeout_ms: i32,
     heartbeat_interval_ms: i32,
@@ -119,6 +124,10 @@ struct Settings {
     initial_delay_ms: i32,
     standby_replicas: i32,
     max_size: usize,
+    task_offset_interval_ms: i32,
+    acceptable_recovery_lag: i64,
+    /// The client tags that each member should have. As in Kafka 4.4, the assignor does not use them.
+    rack_tags: Arc<[String]>,
 }
 
 impl StreamsGroup {
@@ -142,11 +151,21 @@ impl StreamsGroup {
         if let Some((source, settings)) = &self.soft.settings
             && source.is_current(&self.id, world)
         {
-            return *settings;
+            return settings.clone();
         }
         let source = SettingsSource::of(&self.id, world);
         let value = source.integers();
+        let values = source.values();
+        let tags = values
+            .as_ref()
+            .map(|values| values.list("streams.rack.aware.assignment.tags"));
+        let lag = values
+            .as_ref()
+            .map(|values| values.long("streams.acceptable.recovery.lag"));
         let settings = Settings {
+            task_offset_interval_ms: value("streams.task.offset.interval.ms"),
+            acceptable_recovery_lag: lag.unwrap_or(-1),
+            rack_tags: tags.unwrap_or_default().into(),
             session_timeout_ms: value("streams.session.timeout.ms"),
             heartbeat_interval_ms: value("streams.heartbeat.interval.ms"),
             assignment_interval_ms: value("streams.assignment.interval.ms"),
@@ -154,7 +173,7 @@ impl StreamsGroup {
             standby_replicas: value("streams.num.standby.replicas"),
             max_size: usize::try_from(world.config.values().int("group.streams.max.size")).unwrap_or(0),
         };
-        self.soft.settings = Some((source, settings));
+        self.soft.settings = Some((source, settings.clone()));
         settings
     }
 

@@ -4,6 +4,7 @@
 use crate::group::Client;
 use crate::group::membership::{JOIN, LEAVE_FOR_NOW, Refusal, is_blank};
 use crate::group::size::MAX_TEXT_LENGTH;
+use crate::group::streams::task_offsets::TaskOffsets;
 use crate::group::streams::tasks::{ROLES, Role, Task, listed};
 use crate::group::streams::topology::{Topology, copartitioned, internal_topics, invalid, record_value};
 use compact_str::CompactString;
@@ -14,16 +15,19 @@ use ottla_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Maximum length of the id of a member, a process or a subtopology, and of an endpoint's host. The coordinator
-/// compares ids for each task, and sends each host to every member.
+/// Maximum length of the id of a member, an instance, a process or a subtopology, and of an endpoint's host. The
+/// coordinator compares ids for each task, and sends each host to every member.
 const MAX_ID_LENGTH: usize = 255;
 
 /// A heartbeat that has passed validation.
 pub struct StreamsRequest {
-    /// The request without its topology.
+    /// The request without its topology and its task offsets.
     pub(super) fields: Request,
     /// The topology of a member that joins, and the value of its record.
     pub(super) topology: Option<(Arc<Topology>, StreamsGroupTopologyValue)>,
+    pub(super) task_offsets: TaskOffsets,
+    /// Whether it has version 1, which came with Kafka 4.4. Version 0 is answered as Kafka 4.3 does.
+    pub(super) is_of_4_4: bool,
 }
 
 impl StreamsRequest {
@@ -31,13 +35,16 @@ impl StreamsRequest {
     /// not fit into a batch of `__consumer_offsets` with the default configuration.
     pub const MAX_BYTES: usize = 1 << 20;
 
-    pub fn new(mut request: Request) -> Result<StreamsRequest, Refusal> {
-        check_supported(&request)?;
+    pub fn new(mut request: Request, version: i16) -> Result<StreamsRequest, Refusal> {
+        let is_of_4_4 = version >= 1;
+        check_supported(&request, is_of_4_4)?;
         check_fields(&request)?;
         check_lengths(&request)?;
         let topology = request.topology.take().map(record_value);
         topology.iter().try_for_each(check_topology)?;
         Ok(StreamsRequest {
+            task_offsets: TaskOffsets::take_from(&mut request)?,
+            is_of_4_4,
             fields: request,
             topology: topology.map(|value| (Arc::new(Topology::of(&value)), value)),
         })
@@ -75,6 +82,7 @@ impl StreamsRequest {
         let fields = &self.fields;
         let mut about = before.clone();
         (about.client_id, about.client_host) = (client.id.clone(), client.host.clone());
+        about.instance_id = fields.instance_id.clone().or(about.instance_id);
         about.rack_id = fields.rack_id.clone().or(about.rack_id);
         about.process_id = fields.process_id.clone().unwrap_or(about.process_id);
         if fields.rebalance_timeout_ms != -1 {
@@ -82,6 +90,9 @@ impl StreamsRequest {
         }
         if let Some((topology, _)) = &self.topology {
             about.topology_epoch = topology.epoch;
+        }
+        if fields.member_epoch == JOIN {
+            about.user_endpoint = None;
         }
         if let Some(endpoint) = &fields.user_endpoint {
             let (host, port) = (endpoint.host.clone(), endpoint.port);
@@ -104,24 +115,26 @@ fn first_fault<const N: usize>(rules: [(bool, &str); N]) -> Result<(), Refusal> 
     }
 }
 
-/// Refuses the parts of the protocol that Kafka 4.3 does not support either.
-fn check_supported(request: &Request) -> Result<(), Refusal> {
+/// Refuses the parts of the protocol that Kafka does not support either.
+fn check_supported(request: &Request, is_of_4_4: bool) -> Result<(), Refusal> {
     let mut subtopologies = request.topology.iter().flat_map(|topology| &topology.subtopologies);
     let has_regex = subtopologies.any(|subtopology| !subtopology.source_topic_regex.is_empty());
     let has_warmup = request.warmup_tasks.as_ref().is_some_and(|tasks| !tasks.is_empty());
-    first_fault([
-        (request.instance_id.is_some(), "Static membership is not yet supported."),
-        (request.task_offsets.is_some(), "TaskOffsets are not supported yet."),
-        (
-            request.task_end_offsets.is_some(),
-            "TaskEndOffsets are not supported yet.",
-        ),
-        (has_warmup, "WarmupTasks are not supported yet."),
-        (
-            has_regex,
-            "Regular expressions for source topics are not supported yet.",
-        ),
-    ])
+    if !is_of_4_4 {
+        first_fault([
+            (request.instance_id.is_some(), "Static membership is not yet supported."),
+            (request.task_offsets.is_some(), "TaskOffsets are not supported yet."),
+            (
+                request.task_end_offsets.is_some(),
+                "TaskEndOffsets are not supported yet.",
+            ),
+            (has_warmup, "WarmupTasks are not supported yet."),
+        ])?;
+    }
+    first_fault([(
+        has_regex,
+        "Regular expressions for source topics are not supported yet.",
+    )])
 }
 
 fn check_fields(request: &Request) -> Result<(), Refusal> {
@@ -134,6 +147,10 @@ fn check_fields(request: &Request) -> Result<(), Refusal> {
     first_fault([
         (is_blank(&request.member_id), "MemberId can't be empty."),
         (is_blank(&request.group_id), "GroupId can't be empty."),
+        (
+            request.instance_id.as_deref().is_some_and(is_blank),
+            "InstanceId can't be empty.",
+        ),
         (
             request.rack_id.as_deref().is_some_and(is_blank),
             "RackId can't be empty.",
@@ -149,7 +166,10 @@ fn check_fields(request: &Request) -> Result<(), Refusal> {
             joins && request.topology.is_none(),
             "Topology must be non-null when (re-)joining.",
         ),
-        (epoch == LEAVE_FOR_NOW, "InstanceId can't be null."),
+        (
+            epoch == LEAVE_FOR_NOW && request.instance_id.is_none(),
+            "InstanceId can't be null.",
+        ),
     ])?;
     if epoch < LEAVE_FOR_NOW {
         let message = format!("MemberEpoch is {epoch}, but must be greater than or equal to -2.");
@@ -171,11 +191,13 @@ fn check_lengths(request: &Request) -> Result<(), Refusal> {
     let subtopologies = request.topology.iter().flat_map(|topology| &topology.subtopologies);
     let mut ids = (subtopologies.map(|subtopology| &subtopology.subtopology_id))
         .chain([&request.member_id])
+        .chain(&request.instance_id)
         .chain(&request.process_id)
         .chain(request.user_endpoint.iter().map(|endpoint| &endpoint.host));
     if ids.any(|id| id.len() > MAX_ID_LENGTH) {
-        let message =
-            format!("MemberId, ProcessId, SubtopologyId and Host can't be longer than {MAX_ID_LENGTH} bytes.");
+        let message = format!(
+            "MemberId, InstanceId, ProcessId, SubtopologyId and Host can't be longer than {MAX_ID_LENGTH} bytes."
+        );
         return Err(Refusal::new(ErrorCode::InvalidRequest, message));
     }
     Ok(())

@@ -14,6 +14,7 @@ pub enum StreamsStatus {
     /// A member has asked for all instances of the application to stop.
     ShutdownApplication = 4,
     AssignmentDelayed = 5,
+    MissingClientTags = 6,
 }
 
 impl StreamsStatus {

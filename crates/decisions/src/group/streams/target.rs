@@ -73,21 +73,23 @@ impl StreamsGroup {
         self.membership.targets.get(member).cloned().unwrap_or_default()
     }
 
-    /// Copies the input of an assignment. `sender` is the member whose heartbeat the group has not stored yet.
+    /// Copies the input of an assignment. `sender` is the member whose heartbeat the group has not stored yet, with
+    /// the id under which the group knows it.
     pub(super) fn assignment_input(
         &self,
         epoch: i32,
         layout: &Arc<Layout>,
         settings: &Settings,
-        sender: Option<&Member>,
+        sender: Option<(&Member, &str)>,
     ) -> AssignmentInput {
         let others = self.membership.members.values();
-        let others = others.filter(|member| sender.is_none_or(|sender| sender.id != member.id));
-        let mut members: Vec<&Member> = others.chain(sender).collect();
-        members.sort_by_key(|member| &member.id);
-        let candidates = members.iter().map(|member| Candidate {
+        let others =
+            others.filter(|member| sender.is_none_or(|(sender, old)| sender.id != member.id && old != member.id));
+        let mut members = Vec::from_iter(others.map(|member| (member, member.id.as_str())).chain(sender));
+        members.sort_by_key(|(member, _)| &member.id);
+        let candidates = members.iter().map(|(member, stored_id)| Candidate {
             process: member.about.process_id.clone(),
-            previous: self.target(&member.id),
+            previous: self.target(stored_id),
         });
         AssignmentInput {
             group: self.soft.identity.clone(),
@@ -95,7 +97,7 @@ impl StreamsGroup {
             layout: layout.clone(),
             standby_replicas: usize::try_from(settings.standby_replicas).unwrap_or(0),
             members: candidates.collect(),
-            ids: members.iter().map(|member| member.id.clone()).collect(),
+            ids: members.iter().map(|(member, _)| member.id.clone()).collect(),
         }
     }
 

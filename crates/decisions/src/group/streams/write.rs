@@ -73,6 +73,14 @@ impl StreamsGroup {
         Record::StreamsTarget(TargetKey { group_id }, value)
     }
 
+    pub(super) fn member_tombstones(&self, id: &CompactString) -> [Record; 3] {
+        [
+            self.current_record(id, None),
+            self.target_member_record(id, None),
+            self.member_record(id, None),
+        ]
+    }
+
     /// Tombstones for a group without members, in the order that Kafka insists on when it loads them.
     pub(in crate::group) fn tombstones(&self) -> Vec<Record> {
         // In an incomplete log, a target may exist without its member.

@@ -55,7 +55,7 @@ impl World {
     }
 
     fn outcome(&mut self, request: Request) -> Result<StreamsHeartbeat, Refusal> {
-        let request = Box::new(StreamsRequest::new(request)?);
+        let request = Box::new(StreamsRequest::new(request, 1)?);
         match self.driver.run(Command::StreamsHeartbeat(client(0), request)) {
             Reply::StreamsHeartbeat(result) => result,
             _ => panic!("not the reply to a heartbeat"),
