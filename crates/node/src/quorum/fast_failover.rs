@@ -66,11 +66,8 @@ pub(super) async fn run(quorum: QuorumHandle) {
                 let quorum = quorum.clone();
                 let broker = broker.clone();
                 tasks.spawn(async move {
-                    tokio::select! {
-                        biased;
-                        () = until_fenced(&quorum, &broker) => key,
-                        () = watch(&quorum, &broker) => key,
-                    }
+                    watch(&quorum, &broker).await;
+                    key
                 });
             }
         }
@@ -83,13 +80,19 @@ async fn until_fenced(quorum: &QuorumHandle, broker: &Broker) {
     while quorum.image().broker(broker.id).is_some_and(is_same) && commits.changed().await.is_ok() {}
 }
 
+/// Returns once the broker is fenced.
 async fn watch(quorum: &QuorumHandle, broker: &Broker) {
     let mut disconnects = quorum.0.disconnects.subscribe();
     let mut leader = quorum.leader();
-    let address = find_address(broker, &quorum.0.config.inter_broker_listener).await;
+    let address = tokio::select! {
+        biased;
+        () = until_fenced(quorum, broker) => return,
+        address = find_address(broker, &quorum.0.config.inter_broker_listener) => address,
+    };
     loop {
         let has_disconnected = tokio::select! {
             biased;
+            () = until_fenced(quorum, broker) => return,
             node = disconnects.recv() => match node {
                 Ok(node) if node != broker.id => continue,
                 node => node.is_ok(),
