@@ -18,6 +18,7 @@
 
 #[doc(hidden)]
 pub mod cli;
+mod first_steps;
 #[doc(hidden)]
 pub mod local_cluster;
 #[doc(hidden)]

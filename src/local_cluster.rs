@@ -5,6 +5,7 @@
 
 mod commands;
 
+use crate::first_steps;
 use crate::local_cluster::commands::Command;
 use crate::run::{self, TestOptions};
 use ottla_disk::storage::limits;
@@ -60,6 +61,8 @@ async fn serve(cluster: Arc<Supervisor>, until_input_ends: bool) -> Result<(), B
         "The cluster is ready: {} (type help for the commands)",
         cluster.bootstrap_servers()
     ));
+    let page_url = cluster.page_address().map(|page| format!("http://{page}"));
+    first_steps::show(&cluster.bootstrap_servers(), page_url.as_deref());
     let mut lines = input()?;
     while let Some(line) = lines.recv().await {
         match commands::parse(&line) {

@@ -1,5 +1,6 @@
 //! Runs a node until it is told to stop. This adds what only a program does: signals, output, the log, and systemd.
 
+use crate::first_steps;
 use ottla_config::BrokerConfig;
 use ottla_config::loggers::Loggers;
 use ottla_disk::storage::limits;
@@ -10,10 +11,12 @@ use ottla_node::broker::startup_lines::StartupLines;
 use ottla_node::logging::Logging;
 use ottla_system as system;
 use ottla_system::{Scratch, announce, standard_error};
+use ottla_types::clock::milliseconds;
 use std::error::Error;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use tokio::time::timeout;
 
 /// Everything needed to start a broker.
 pub struct StartOptions {
@@ -53,21 +56,27 @@ pub fn node(options: StartOptions) -> Result<(), Box<dyn Error>> {
     }
     // The node divides the limit between logs and connections.
     limits::raise_open_files();
-    let id = config.node_id;
+    let (id, max_start_ms) = (config.node_id, config.max_startup_time_ms());
+    let (has_first_steps, page_url) = (first_steps::suit(&config), first_steps::page_url(&config));
     let mut node = NodeOptions::new(config, logging.into());
     (node.startup_lines, node.print_line, node.topics.brokers) =
         (image_logging.startup_lines, announce, tests.brokers_for_topics);
     // In Redpanda's image the registry is on without being asked for.
     node.is_registry_optional = matches!(node.startup_lines, StartupLines::Redpanda);
     supervise(Cluster::builder().node(node), &tests, async |supervisor| {
-        let serving = async {
+        let starting = async {
             notify("STATUS=Starting: opens its logs, and waits for a majority of the controllers");
             supervisor.start().await?.iter().for_each(announce);
-            supervisor.until_serving(id).await?;
-            notify("READY=1\nSTATUS=Serving");
-            supervisor.ended().await
+            supervisor.until_serving(id).await
         };
-        Ok(serving.await?)
+        let started = timeout(milliseconds(max_start_ms), starting).await;
+        started.map_err(|_| format!("the start has taken more than server.max.startup.time.ms={max_start_ms}"))??;
+        notify("READY=1\nSTATUS=Serving");
+        if has_first_steps {
+            first_steps::show(&supervisor.bootstrap_servers(), page_url.as_deref());
+        }
+        system::give_back_code();
+        Ok(supervisor.ended().await?)
     })
 }
 

@@ -8,6 +8,7 @@
 //! `cluster.rs`). Tools run to their end inside `parse`; a broker or a cluster is returned to `main` as an
 //! `Action`.
 
+mod check_config;
 mod cluster;
 mod completions;
 mod help;
@@ -83,6 +84,7 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Action {
         }
         Some((cluster::NAME, matches)) => cluster::options(matches).map(|options| Action::Cluster(Box::new(options))),
         Some((name, _)) => Err(format!("the command must come first, as in: ottla {name} --help").into()),
+        None if matches.get_flag("check-config") => start::check(&matches).map(|()| Action::Done(ExitCode::SUCCESS)),
         None => start::wanted(&matches).map(|wanted| Action::Start(Box::new(wanted))),
     };
     action.unwrap_or_else(|line| {

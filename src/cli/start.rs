@@ -1,6 +1,6 @@
 //! Starting a broker: its configuration file, and values from the command line, which win over the file.
 
-use crate::cli::testing;
+use crate::cli::{check_config, testing};
 use crate::run::StartOptions;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use ottla_config::broker::HTTP_LISTENER;
@@ -49,6 +49,14 @@ pub fn command() -> Command {
                 .long("format")
                 .action(ArgAction::SetTrue)
                 .help("Format the log dirs of a single node if they are empty. The default without a file"),
+        )
+        .arg(
+            Arg::new("check-config")
+                .long("check-config")
+                .action(ArgAction::SetTrue)
+                .help(
+                    "Do not start, but say for each setting whether it is honoured, has no meaning here, or is refused",
+                ),
         )
         .arg(
             Arg::new("port")
@@ -108,6 +116,13 @@ pub fn overridden(matches: &ArgMatches) -> Result<Vec<(String, String)>, Box<dyn
         }
     };
     pairs.map(split).collect()
+}
+
+/// `--check-config`.
+pub fn check(matches: &ArgMatches) -> Result<(), Box<dyn Error>> {
+    let mut given = read(file(matches).ok_or("a file is needed, as in: ottla --check-config server.properties")?)?;
+    given.extend(overridden(matches)?);
+    check_config::run(&given)
 }
 
 /// Returns the checked options for starting a broker. The error is one line for the user.

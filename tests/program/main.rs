@@ -8,6 +8,7 @@ mod bearer;
 mod bearer_nodes;
 mod command_line;
 mod completions;
+mod configuration;
 mod connections;
 mod consumer;
 mod controller;

@@ -1,0 +1,45 @@
+//! The commands with which a person at a terminal can try a broker that has just started.
+
+use ottla_config::BrokerConfig;
+use ottla_config::listener::SecurityProtocol;
+use ottla_system::announce;
+use ottla_tools::shell_word;
+use std::io::IsTerminal;
+
+const OPEN: &str = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
+
+/// Prints nothing if a script reads the output, or in a container, whose addresses the user may not reach.
+pub fn show(address: &str, page_url: Option<&str>) {
+    if !std::io::stdout().is_terminal() || ottla_images::is_inside() {
+        return;
+    }
+    // After `cargo run`, the program is not on the PATH.
+    let program = shell_word(&std::env::args_os().next().unwrap_or_default().to_string_lossy());
+    let topic = format!("--bootstrap-server {address} --topic greetings");
+    let page = match page_url {
+        Some(url) => format!("{OPEN} {url}"),
+        None => format!("start again with --http 8080, and then: {OPEN} http://localhost:8080"),
+    };
+    announce(format!(
+        "\nClients connect to {address}. Try these in another terminal:\n\n  \
+         write:  echo hello | {program} console-producer {topic}\n  \
+         read:   {program} console-consumer {topic} --from-beginning --max-messages 1\n  \
+         page:   {page}\n"
+    ));
+}
+
+/// Whether the commands work without a file of client properties.
+pub fn suit(config: &BrokerConfig) -> bool {
+    let mut listeners = config.broker_listeners();
+    config.roles.broker && listeners.all(|listener| listener.protocol == SecurityProtocol::Plaintext)
+}
+
+pub fn page_url(config: &BrokerConfig) -> Option<String> {
+    let page = config.http_endpoint().ok()??;
+    let scheme = if config.uses_https() { "https" } else { "http" };
+    let host = page
+        .host
+        .as_deref()
+        .filter(|host| *host != "0.0.0.0" && !host.contains(':'));
+    Some(format!("{scheme}://{}:{}", host.unwrap_or("localhost"), page.port))
+}
