@@ -70,8 +70,9 @@ class Kafka:
         return maven_jars(self.version, binding, *self._artifacts("kafka_2.13", "kafka-tools", "kafka-shell"))
 
     def app_jars(self):
-        """Also Kafka Streams, and the file connectors of Kafka Connect."""
-        artifacts = self._artifacts("kafka-streams", "kafka-streams-examples", "connect-file")
+        """Also Kafka Streams. The usual release also has its examples, and the file connectors of Kafka Connect."""
+        more = ["kafka-streams-examples", "connect-file"] if self.version == KAFKA.version else []
+        artifacts = self._artifacts("kafka-streams", *more)
         return self.jars() + ":" + maven_jars(f"{self.version}-apps", *artifacts)
 
     def tier_plugin(self):

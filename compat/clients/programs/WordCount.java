@@ -7,7 +7,7 @@ import org.apache.kafka.streams.*;
 import org.apache.kafka.streams.kstream.*;
 import org.apache.kafka.streams.state.Stores;
 
-/** Counts the words of `text` into `counts`: kafka app WordCount.java BROKER NAME STATE-FOLDER GUARANTEE PROTOCOL. Ends when its standard input closes. */
+/** Counts the words of `text` into `counts`: kafka app WordCount.java BROKER NAME STATE-FOLDER GUARANTEE PROTOCOL [static]. Ends when its standard input closes. */
 public class WordCount {
     public static void main(String[] arguments) throws Exception {
         Properties properties = new Properties();
@@ -17,10 +17,16 @@ public class WordCount {
             StreamsConfig.DEFAULT_KEY_SERDE_CLASS_CONFIG, Serdes.StringSerde.class, StreamsConfig.DEFAULT_VALUE_SERDE_CLASS_CONFIG, Serdes.StringSerde.class,
             "auto.offset.reset", "earliest", StreamsConfig.GROUP_PROTOCOL_CONFIG, arguments[4]));
         if (arguments[4].equals("classic")) properties.put("session.timeout.ms", 6000);
+        var storeKind = Stores.inMemoryKeyValueStore("store");
+        if (arguments.length > 5) {
+            properties.put("group.instance.id", arguments[1]);
+            // The broker rebalances for a new process id, which an application without files gets at each start.
+            storeKind = Stores.persistentKeyValueStore("store");
+        }
         properties.put(StreamsConfig.PROCESSING_GUARANTEE_CONFIG, arguments[3]);
         StreamsBuilder builder = new StreamsBuilder();
         builder.<String, String>stream("text").flatMapValues(line -> List.of(line.split(" "))).groupBy((key, word) -> word, Grouped.as("word"))
-            .count(Materialized.<String, Long>as(Stores.inMemoryKeyValueStore("store")).withValueSerde(Serdes.Long()))
+            .count(Materialized.<String, Long>as(storeKind).withValueSerde(Serdes.Long()))
             .toStream().mapValues(String::valueOf).to("counts");
         KafkaStreams streams = new KafkaStreams(builder.build(), properties);
         streams.setStateListener((now, before) -> System.out.println("== " + now));

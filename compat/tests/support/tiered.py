@@ -140,15 +140,15 @@ def entries(configs):
 class LocalTierCluster(TieredCluster):
     """Two brokers with two log dirs each, and Kafka's configuration for LocalTieredStorage."""
 
-    def __init__(self, brokers, controller, directory):
+    def __init__(self, brokers, controller, directory, kafka=KAFKA):
         self.tier = directory / "kafka-tiered-storage"
         plugin = "org.apache.kafka.server.log.remote.storage.LocalTieredStorage"
-        settings = SETTINGS | plugin_settings(plugin, KAFKA.tier_plugin(), {"dir": directory})
+        settings = SETTINGS | plugin_settings(plugin, kafka.tier_plugin() if "kafka" in brokers else None, {"dir": directory})
         settings |= {f"{METADATA_TOPIC}.replication.factor": 2, f"{METADATA_TOPIC}.min.isr": 1}
         settings |= with_minimum("group.share", {"heartbeat.interval.ms": 500})
         for topic in "offsets.topic", "transaction.state.log", "share.coordinator.state.topic", METADATA_TOPIC:
             settings[f"{topic}.num.partitions"] = 2
-        super().__init__(brokers, controller, settings, broker_settings=TWO_DISKS)
+        super().__init__(brokers, controller, settings, broker_settings=TWO_DISKS, kafka=kafka)
 
     def objects(self, partition):
         return names_in(self.tier, f"{partition}-*")
