@@ -125,9 +125,10 @@ class Toolbox(Program):
     With `separate_streams`, tools can have input, logging is off, and errors are not merged into the output.
     """
 
-    def __init__(self, separate_streams=False):
+    def __init__(self, separate_streams=False, kafka=KAFKA):
         super().__init__("Kafka's tools", env={"LOG_LEVEL": "OFF"} if separate_streams else {})
         self.separate_streams = separate_streams
+        self.kafka = kafka
         self._lock = threading.Lock()
 
     def run(self, *command, input="", timeout=120):
@@ -137,7 +138,7 @@ class Toolbox(Program):
             # A few tools end the JVM.
             if not self.is_running():
                 stderr = {} if self.separate_streams else {"stderr": subprocess.STDOUT}
-                self.spawn(KAFKA.java(PROGRAMS / "Tools.java"), self.separate_streams, **stderr)
+                self.spawn(self.kafka.java(PROGRAMS / "Tools.java"), self.separate_streams, **stderr)
             self.log_file.write_text("")
             self.send("\t".join([input, TOOLS[tool], *args]))
             output, status = self.read_until(r"== (-?\d+)$", timeout)

@@ -1,6 +1,7 @@
 """Kafka's tools and Ottla's give the same output, errors and exit status for the command lines in tools/*.txt.
 
 A line is `TOOL ARGUMENT...` or `INPUT | TOOL ARGUMENT...`. The lines of a file run in order, on a cluster of their own.
+The files in tools/kafka-4.4 have the options that Kafka 4.4 has added, and run with the tools of that release.
 
     @                        a letter that differs between both tools, so that each has its own topics and groups
     BOOT, CONTROLLER, DATA   the addresses and the log dir of the first node
@@ -22,10 +23,17 @@ import subprocess
 
 import pytest
 
-from harness import COMPAT, KAFKA, Node, Process, ottla, run, wait_until
+from harness import COMPAT, KAFKA, Kafka, Node, Process, ottla, run, wait_until
 from harness.kafka import Toolbox
 from harness.settings import QUICK_GROUPS
-from support.tool_output import HMAC, normalize, without_ottla_notes, without_stack_traces
+from support.tool_output import (
+    HMAC,
+    normalize,
+    without_additions,
+    without_ottla_notes,
+    without_stack_traces,
+    without_usage,
+)
 
 pytestmark = pytest.mark.needs("kafka")
 
@@ -47,6 +55,17 @@ def toolbox():
 
 @pytest.mark.parametrize("file", sorted(COMPAT.glob("tools/*.txt")), ids=lambda file: file.stem)
 def test_tool_behaves_like_kafkas(file, toolbox):
+    compare(file, toolbox)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("file", sorted(COMPAT.glob("tools/kafka-4.4/*.txt")), ids=lambda file: file.stem)
+def test_additions_behave_like_those_of_kafka_4_4(file):
+    with Toolbox(separate_streams=True, kafka=Kafka("4.4.0")) as toolbox:
+        compare(file, toolbox)
+
+
+def compare(file, toolbox):
     lines = [line for line in file.read_text().splitlines() if line.strip() and not line.startswith("#")]
     differences = []
     with Comparison(toolbox) as comparison:
@@ -109,6 +128,8 @@ class Comparison(contextlib.ExitStack):
             self.placeholders["FILE"].write_text(unescape(input))
             input = ""
         status, output, errors = run_tool(self.split(command, letter), input)
+        if self.toolbox.kafka is not KAFKA:
+            errors = without_usage(errors)
         if hmacs := re.findall(HMAC, output):
             self.hmacs[letter] = hmacs[-1]
         # Java's stack traces repeat messages of the output.
@@ -122,7 +143,11 @@ class Comparison(contextlib.ExitStack):
 
     def ottla_tool(self, command, input):
         result = run(ottla(), f"kafka-{command[0]}", command[1:], input=unescape(input), check=False, timeout=60)
-        return result.returncode, result.stdout, without_ottla_notes(result.stderr)
+        return (
+            result.returncode,
+            without_additions(result.stdout),
+            without_ottla_notes(without_additions(result.stderr)),
+        )
 
     def prepare(self, line, letter):
         result = self.run(self.kafka_tool, line, letter)

@@ -8,7 +8,9 @@ import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
-import org.apache.kafka.common.utils.Exit;
+// Kafka 4.4 has moved the class Exit from the first of these packages to the second.
+import org.apache.kafka.common.utils.*;
+import org.apache.kafka.common.utils.internals.*;
 
 /**
  * Runs many of Kafka's tools in one JVM. Reads a line per call: the standard input, the class and its arguments,

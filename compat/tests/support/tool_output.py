@@ -75,6 +75,16 @@ def without_ottla_notes(errors):
     return re.sub(r"(?m)^New offset .*\n?|\n\nOnly in Ottla: .*|^ottla: warning: cannot connect to .*\n", "", errors)
 
 
+def without_additions(text):
+    """Removes from Ottla's help the options and commands of Kafka 4.4."""
+    return re.sub(r"\n+New in Kafka 4\.4: .*", "", text)
+
+
+def without_usage(text):
+    """Removes the help that comes with an error. Ottla's is that of Kafka 4.3, and Kafka 4.4 has reworded it."""
+    return re.sub(r"(?ms)^usage: .*?(?=^[\w-]+: +error: )|^Option +Description.*", "", text)
+
+
 def without_stack_traces(text, output=""):
     """Removes Java's stack traces, but keeps their messages unless these are already in the output."""
     lines = text.split("\n")
