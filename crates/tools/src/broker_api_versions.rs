@@ -7,13 +7,29 @@
 use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::{admin, print_line};
-use ottla_client::client::Client;
 use ottla_messages::api_versions_response::ApiVersion;
 use std::collections::BTreeMap;
 
 /// The APIs of Kafka's own client: key, name, first and last version. A minus before the key marks APIs between
 /// brokers.
 const KNOWN: &str = include_str!("apis.txt");
+/// The lines of that table that are new or different in Kafka 4.4.
+const CHANGED_IN_4_4: &str = "\
+18 ApiVersions 0 5
+28 TxnOffsetCommit 0 6
+42 DeleteGroups 0 3
+88 StreamsGroupHeartbeat 0 1
+89 StreamsGroupDescribe 0 1
+93 StreamsGroupTopologyDescriptionUpdate 0 0
+94 UnregisterController 0 0";
+
+/// The release of Kafka's client that a node is compared with.
+#[derive(Clone, Copy)]
+pub enum Release {
+    Kafka43,
+    /// For `kafka-cluster api-versions`, which Kafka 4.3 does not have.
+    Kafka44,
+}
 
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse(include_str!("help/broker-api-versions.txt"), &arguments)?;
@@ -23,7 +39,11 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let cluster = client.topics("metadata", None).await?;
     for broker in &cluster.brokers {
         let rack = broker.rack.as_deref().unwrap_or("null");
-        let api_list = api_list(&mut client, broker.node_id).await;
+        let api_list = match client.served(broker.node_id).await {
+            Ok(served) => api_list(&served, Release::Kafka43),
+            // The other brokers are still listed.
+            Err(failure) => format!("ERROR: {failure}"),
+        };
         print_line(format_args!(
             "{}:{} (id: {} rack: {rack} isFenced: false) -> {api_list}",
             broker.host, broker.port, broker.node_id
@@ -32,43 +52,29 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     Ok(())
 }
 
-/// Returns the list of APIs for one broker. If the broker cannot be asked, returns the error, so that the other brokers
-/// are still listed.
-async fn api_list(client: &mut Client, broker: i32) -> String {
-    match client.served(broker).await {
-        Err(failure) => format!("ERROR: {failure}"),
-        Ok(served) => {
-            let lines: Vec<String> = lines(&served).into_values().collect();
-            format!("(\n\t{}\n)", lines.join(",\n\t"))
-        }
-    }
-}
-
-/// Returns one line per API, ordered by key. Includes client APIs that the broker does not support.
-fn lines(served: &[ApiVersion]) -> BTreeMap<i16, String> {
-    let mut lines = BTreeMap::new();
-    // Begin with every API as UNKNOWN. The second loop replaces the lines of those that have a name.
-    for api in served {
-        let versions = match (api.min_version, api.max_version) {
-            (first, last) if first == last => first.to_string(),
-            (first, last) => format!("{first} to {last}"),
-        };
-        lines.insert(api.api_key, format!("UNKNOWN({}): {versions}", api.api_key));
-    }
-    for known in KNOWN.lines().filter_map(KnownApi::parse) {
+/// Formats one line per API, ordered by key. Includes client APIs that the node does not support.
+pub fn api_list(served: &[ApiVersion], release: Release) -> String {
+    let versions = |api: &ApiVersion| match (api.min_version, api.max_version) {
+        (first, last) if first == last => first.to_string(),
+        (first, last) => format!("{first} to {last}"),
+    };
+    // Begin with every API as UNKNOWN. The loop replaces the lines of those that have a name.
+    let unknown = |api: &ApiVersion| (api.api_key, format!("UNKNOWN({}): {}", api.api_key, versions(api)));
+    let mut lines: BTreeMap<i16, String> = served.iter().map(unknown).collect();
+    let changes = match release {
+        Release::Kafka43 => "",
+        Release::Kafka44 => CHANGED_IN_4_4,
+    };
+    for known in KNOWN.lines().chain(changes.lines()).filter_map(KnownApi::parse) {
         let KnownApi { key, name, .. } = known;
         let text = match served.iter().find(|api| api.api_key == key) {
-            Some(api) => {
-                let versions = lines.get(&key).and_then(|line| line.split_once(": "));
-                let versions = versions.map(|(_, versions)| versions).unwrap_or_default();
-                format!("{name}({key}): {versions} [{}]", known.usable(api))
-            }
+            Some(api) => format!("{name}({key}): {} [{}]", versions(api), known.usable(api)),
             None if known.for_clients => format!("{name}({key}): UNSUPPORTED"),
             None => continue,
         };
         lines.insert(key, text);
     }
-    lines
+    format!("(\n\t{}\n)", Vec::from_iter(lines.into_values()).join(",\n\t"))
 }
 
 /// An API that Kafka's own client knows.

@@ -1,5 +1,6 @@
-//! `kafka-cluster`: prints a cluster's id and endpoints, and unregisters brokers.
+//! `kafka-cluster`: prints a cluster's id, endpoints and API versions, and unregisters brokers and controllers.
 
+use crate::broker_api_versions::{self, Release};
 use crate::commands::{Arguments, NotRun};
 use crate::exit::ToolExit;
 use crate::{Bootstrap, connect, java_exceptions, print_line};
@@ -7,6 +8,8 @@ use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_messages::unregister_broker_request::UnregisterBrokerRequest;
 use ottla_messages::unregister_broker_response::UnregisterBrokerResponse;
+use ottla_messages::unregister_controller_request::UnregisterControllerRequest;
+use ottla_messages::unregister_controller_response::UnregisterControllerResponse;
 use ottla_types::ErrorCode;
 
 const OLD_CONFIG: &str =
@@ -34,9 +37,12 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let controllers = arguments.text("--bootstrap-controller");
     let bootstrap = Bootstrap::new(arguments.text("--bootstrap-server"), controllers).map_err(ToolExit::failed)?;
     let mut client = connect(&bootstrap, config)?;
+    let node_id = arguments.number("--id").unwrap_or_default();
     let done = match arguments.command {
         "cluster-id" => id(&mut client).await,
-        "unregister" => unregister(&mut client, arguments.number("--id").unwrap_or_default()).await,
+        "unregister" => report("Broker", node_id, unregister_broker(&mut client, node_id).await),
+        "unregister-controller" => report("Controller", node_id, unregister_controller(&mut client, node_id).await),
+        "api-versions" => api_versions(&mut client).await,
         _ => {
             let fenced = arguments.has("--include-fenced-brokers");
             if fenced && controllers.is_some() {
@@ -55,19 +61,49 @@ async fn id(client: &mut Client) -> Result<(), ClientError> {
     Ok(())
 }
 
-/// Removes the registration of a broker. If the cluster does not support the request, says so and still succeeds.
-async fn unregister(client: &mut Client, broker_id: i32) -> Result<(), ClientError> {
+async fn unregister_broker(client: &mut Client, broker_id: i32) -> Result<(), ClientError> {
     let request = UnregisterBrokerRequest { broker_id };
-    let answer = client.ask("unregisterBroker", To::Anyone, &request).await;
-    let answer = answer.and_then(|answer: UnregisterBrokerResponse| {
-        ClientError::check(answer.error_code, answer.error_message.as_deref())
-    });
-    match answer {
-        Ok(()) => print_line(format_args!("Broker {broker_id} is no longer registered.")),
+    let answer: UnregisterBrokerResponse = client.ask("unregisterBroker", To::Anyone, &request).await?;
+    ClientError::check(answer.error_code, answer.error_message.as_deref())
+}
+
+/// Removes the registration of a controller (KIP-1312). The voters of the quorum stay the same.
+pub async fn unregister_controller(client: &mut Client, controller_id: i32) -> Result<(), ClientError> {
+    let request = UnregisterControllerRequest { controller_id };
+    let answer: UnregisterControllerResponse = client.ask("unregisterController", To::Anyone, &request).await?;
+    ClientError::check(answer.error_code, answer.error_message.as_deref())
+}
+
+/// Prints the outcome of unregistering a node. If the cluster does not support the request, says so and still succeeds.
+fn report(role: &str, node_id: i32, outcome: Result<(), ClientError>) -> Result<(), ClientError> {
+    match outcome {
+        Ok(()) => print_line(format_args!("{role} {node_id} is no longer registered.")),
         Err(failure) if failure.code == ErrorCode::UnsupportedVersion => {
-            print_line("The target cluster does not support the broker unregistration API.");
+            let role = role.to_lowercase();
+            print_line(format_args!(
+                "The target cluster does not support the {role} unregistration API."
+            ));
         }
         Err(failure) => return Err(failure),
+    }
+    Ok(())
+}
+
+/// Prints the APIs of each broker, or of each controller if the client talks to controllers. A node that cannot be
+/// asked gets a line with the error, and the tool still succeeds.
+async fn api_versions(client: &mut Client) -> Result<(), ClientError> {
+    let mut nodes = client.cluster(false).await?.brokers;
+    nodes.sort_by_key(|node| node.broker_id);
+    for node in nodes {
+        let apis = match client.served(node.broker_id).await {
+            Ok(served) => broker_api_versions::api_list(&served, Release::Kafka44),
+            Err(failure) => format!("ERROR: {}", java_exceptions::exception(&failure)),
+        };
+        let rack = node.rack.as_deref().unwrap_or("null");
+        print_line(format_args!(
+            "{}:{} (id: {} rack: {rack} isFenced: {}) -> {apis}",
+            node.host, node.port, node.broker_id, node.is_fenced
+        ));
     }
     Ok(())
 }

@@ -10,7 +10,7 @@
 //! Unlike in `options.rs`, names keep their dashes: `arguments.text("--id")`.
 
 use crate::exit::ToolExit;
-use crate::{justified, similar};
+use crate::{additions, justified, similar};
 
 /// Separates the help texts in a help file.
 const NEXT: &str = "\n\nusage: ";
@@ -53,6 +53,8 @@ struct Parser {
     /// Groups of options that exclude each other, and whether one option of the group is required.
     alternatives: Vec<(Vec<&'static str>, bool)>,
     commands: Vec<&'static str>,
+    /// Names of the options and commands that Kafka 4.4 has added. These commands are not in `commands`.
+    added: Vec<&'static str>,
 }
 
 /// An option, as the help text declares it.
@@ -81,28 +83,19 @@ impl Arguments {
         let Some(word) = reading.options_of(&main)? else {
             return Err(mistake("too few arguments".to_owned()));
         };
-        let known = &main.commands;
-        // A command may be shortened to any prefix that no other command has.
-        let candidates: Vec<usize> = match known.iter().position(|command| command == word) {
-            Some(exact) => vec![exact],
-            None => (0..known.len())
-                .filter(|index| known[*index].starts_with(word.as_str()))
-                .collect(),
-        };
-        let command = match candidates[..] {
-            [only] => known[only],
+        let added = main.added.iter().filter(|name| !is_option(name));
+        let known = Vec::from_iter(main.commands.iter().chain(added).copied());
+        let command = match main.complete(word, &known)[..] {
+            [only] => only,
             [] => return Err(main.unknown_command(tool, word)),
-            _ => {
-                let mut candidates: Vec<&str> = candidates.iter().map(|index| known[*index]).collect();
-                candidates.sort_unstable();
-                return Err(mistake(format!(
-                    "ambiguous command: {word} could match {}",
-                    candidates.join(", ")
-                )));
+            ref several => {
+                let several = several.join(", ");
+                return Err(mistake(format!("ambiguous command: {word} could match {several}")));
             }
         };
         // The help file has the commands' texts in the order in which the tool's own help lists the commands.
-        let own = helps.nth(candidates[0]).unwrap_or_default();
+        let position = known.iter().position(|known| *known == command);
+        let own = position.and_then(|position| helps.nth(position)).unwrap_or_default();
         let parser = Parser::new(own, Some(command));
         reading.finish(&parser, command)
     }
@@ -327,7 +320,15 @@ impl Parser {
                 names,
             }
         });
-        let options: Vec<OptionDeclaration> = options.collect();
+        let added = additions::declared(help).filter(|added| is_option(added.name));
+        let added = added.map(|added| OptionDeclaration {
+            names: vec![added.name],
+            valued: added.has_value,
+            many: false,
+            required: false,
+            grouped: false,
+        });
+        let options: Vec<OptionDeclaration> = options.chain(added).collect();
         // Commands are indented by exactly four blanks.
         let commands = help
             .lines()
@@ -340,6 +341,7 @@ impl Parser {
                 .collect(),
             options,
             commands: commands.filter_map(|line| line.split(' ').next()).collect(),
+            added: additions::declared(help).map(|added| added.name).collect(),
         }
     }
 
@@ -367,6 +369,7 @@ impl Parser {
     /// get nor are suggestions.
     fn unknown_option(&self, tool: &'static str, word: &str) -> NotRun {
         let names = self.options.iter().flat_map(|option| option.names.iter().copied());
+        let names = names.filter(|name| !self.added.contains(name));
         let bodies = names.map(|name| (name, name.trim_start_matches('-')));
         let bodies: Vec<(&str, &str)> = bodies.filter(|(_, body)| body.len() > 1).collect();
         let body = word.trim_start_matches('-');
@@ -382,24 +385,25 @@ impl Parser {
 
     /// Finds an option by any of its names, or by the beginning of one. Fails if several names begin like that.
     fn find(&self, name: &str) -> Result<Option<&OptionDeclaration>, String> {
-        if let Some(exact) = self.options.iter().find(|option| option.names.contains(&name)) {
-            return Ok(Some(exact));
-        }
-        let all = self
-            .options
-            .iter()
-            .flat_map(|option| option.names.iter().map(move |name| (*name, option)));
-        let mut candidates: Vec<(&str, &OptionDeclaration)> =
-            all.filter(|(known, _)| known.starts_with(name)).collect();
-        candidates.sort_by_key(|(name, _)| *name);
-        match candidates[..] {
+        let names = Vec::from_iter(self.options.iter().flat_map(|option| option.names.iter().copied()));
+        match self.complete(name, &names)[..] {
             [] => Ok(None),
-            [(_, only)] => Ok(Some(only)),
-            _ => {
-                let names: Vec<&str> = candidates.iter().map(|(name, _)| *name).collect();
-                Err(format!("ambiguous option: {name} could match {}", names.join(", ")))
-            }
+            [only] => Ok(self.options.iter().find(|option| option.names.contains(&only))),
+            ref several => Err(format!("ambiguous option: {name} could match {}", several.join(", "))),
         }
+    }
+
+    /// Returns the names that a word may stand for, sorted: the same name, or else all that begin with the word.
+    fn complete(&self, word: &str, names: &[&'static str]) -> Vec<&'static str> {
+        if let Some(exact) = names.iter().find(|name| **name == word) {
+            return vec![exact];
+        }
+        let candidates = names.iter().copied().filter(|name| name.starts_with(word));
+        // An abbreviation that works with Kafka 4.3 must not become ambiguous.
+        let (added, older): (Vec<_>, Vec<_>) = candidates.partition(|name| self.added.contains(name));
+        let mut candidates = if older.is_empty() { added } else { older };
+        candidates.sort_unstable();
+        candidates
     }
 
     /// Whether two options, given by their first names, are alternatives that cannot be combined.
@@ -519,6 +523,17 @@ mod tests {
         assert_eq!(arguments.number("--id"), Some(5));
         assert_eq!(arguments.text("--bootstrap-server"), Some("a:1"));
         assert!(!arguments.has("--bootstrap-controller"));
+    }
+
+    #[test]
+    fn a_command_of_kafka_4_4_is_abbreviated_only_where_no_older_one_fits() {
+        for (line, expected) in [
+            ("unregiste -i 5 -b a:1", "unregister"),
+            ("unregister- -i 5 -b a:1", "unregister-controller"),
+            ("api -b a:1", "api-versions"),
+        ] {
+            assert_eq!(parse(line).unwrap().command, expected, "{line}");
+        }
     }
 
     #[test]

@@ -10,7 +10,7 @@
 //!
 //! The other modules are shared:
 //! - `options.rs` and `commands.rs` parse the two styles of command line that Kafka's tools have. Both read the
-//!   accepted options from the help texts in `help/`.
+//!   accepted options from the help texts in `help/`. `additions.rs` reads what Kafka 4.4 has added there.
 //! - `java_exceptions.rs`, `java_order.rs`, `date.rs` and `numbers.rs` imitate what Java prints: exceptions, the order of hash
 //!   maps, dates and numbers.
 //! - `output.rs` and `progress.rs` add what Kafka's tools lack: `--output json`, and progress on a terminal.
@@ -24,6 +24,7 @@
 #![warn(clippy::unwrap_used)]
 
 mod acls;
+mod additions;
 mod balance;
 mod broker_api_versions;
 mod cluster;

@@ -6,6 +6,7 @@
 //! Kafka parses these command lines with the library jopt-simple, whose messages are matched here. Names are passed
 //! without their dashes: `options.text("topic")`. Tools that have commands use `commands.rs` instead.
 
+use crate::additions;
 use crate::exit::ToolExit;
 use ottla_config::voters::parse_address;
 use std::fmt::Display;
@@ -293,7 +294,7 @@ pub fn explained(help: &str, wrong: impl Display) -> ToolExit {
     ToolExit::failed(format!("{wrong}\n{}", help.trim_end_matches('\n')))
 }
 
-/// Reads the options in the left column of a help text.
+/// Reads the options in the left column of a help text, and the additions below it.
 fn declared(help: &'static str) -> Vec<OptionDeclaration> {
     // The left column ends where the title of the right one begins. Descriptions may mention options, too, and must not
     // be read.
@@ -303,7 +304,7 @@ fn declared(help: &'static str) -> Vec<OptionDeclaration> {
         .and_then(|header| header.find(DESCRIPTION))
         .unwrap_or(0);
     let mut declared: Vec<OptionDeclaration> = Vec::new();
-    for line in help.lines() {
+    for line in help.lines().take_while(|line| !additions::is_declaration(line)) {
         let left = line.get(..width).unwrap_or(line);
         let (required, left) = match left.strip_prefix("* ") {
             Some(left) => (true, left),
@@ -329,6 +330,11 @@ fn declared(help: &'static str) -> Vec<OptionDeclaration> {
             None => Value::None,
         };
     }
+    declared.extend(additions::declared(help).map(|added| OptionDeclaration {
+        name: added.name.trim_start_matches('-'),
+        value: if added.has_value { Value::Required } else { Value::None },
+        required: false,
+    }));
     declared
 }
 
