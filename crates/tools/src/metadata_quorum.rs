@@ -6,7 +6,7 @@
 use crate::commands::Arguments;
 use crate::exit::ToolExit;
 use crate::properties::in_file;
-use crate::{Bootstrap, connect, java_exceptions, print_line, table};
+use crate::{Bootstrap, cluster, connect, java_exceptions, print_line, table};
 use ottla_balance::Voter;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
@@ -20,7 +20,7 @@ use ottla_messages::describe_quorum_response::{DescribeQuorumResponse, Partition
 use ottla_messages::remove_raft_voter_request::RemoveRaftVoterRequest;
 use ottla_messages::remove_raft_voter_response::RemoveRaftVoterResponse;
 use ottla_system as system;
-use ottla_types::Uuid;
+use ottla_types::{ErrorCode, Uuid};
 use std::path::Path;
 
 /// The name under which the protocol addresses the metadata log. It has only partition 0.
@@ -377,15 +377,54 @@ async fn remove(client: &mut Client, arguments: &Arguments, dry: bool) -> Result
         voter_id: id,
         voter_directory_id: directory,
     };
+    if arguments.has("--unregister") {
+        return remove_and_unregister(client, &request, dry).await;
+    }
     if !dry {
-        let answer: Result<RemoveRaftVoterResponse, ClientError> =
-            client.ask("removeRaftVoter", To::Anyone, &request).await;
-        let answer = answer.map_err(exception_of)?;
-        ClientError::check(answer.error_code, answer.error_message.as_deref()).map_err(exception_of)?;
+        remove_voter(client, &request).await.map_err(exception_of)?;
     }
     let done = if dry { "DRY RUN of removing " } else { "Removed " };
     print_line(format_args!(
         "{done} KRaft controller {id} with directory id {directory}"
     ));
     Ok(())
+}
+
+/// `remove-controller --unregister` (KIP-1312). It prints what Kafka 4.4 does, whose first line has one blank less.
+async fn remove_and_unregister(client: &mut Client, request: &RemoveRaftVoterRequest, dry: bool) -> Result<(), String> {
+    let (id, directory) = (request.voter_id, request.voter_directory_id);
+    let with_advice = |step: &str, failure: ClientError| {
+        format!(
+            "Failed to {step} {id}: {failure}. To unregister the controller from the cluster, \
+             run `kafka-cluster.sh unregister-controller --id {id}`."
+        )
+    };
+    if !dry {
+        let removed = remove_voter(client, request).await;
+        removed.map_err(|failure| match failure.code {
+            // The quorum is static, or the voter is gone already, so only the registration can be removed.
+            ErrorCode::UnsupportedVersion | ErrorCode::VoterNotFound => with_advice("remove KRaft voter", failure),
+            _ => exception_of(failure),
+        })?;
+    }
+    let done = if dry { "DRY RUN of removing" } else { "Removed" };
+    print_line(format_args!(
+        "{done} KRaft controller {id} with directory id {directory}"
+    ));
+    if !dry {
+        let unregistered = cluster::unregister_controller(client, id).await;
+        unregistered.map_err(|failure| with_advice("unregister controller", failure))?;
+    }
+    let done = if dry {
+        "DRY RUN of unregistering"
+    } else {
+        "Unregistered"
+    };
+    print_line(format_args!("{done} KRaft controller {id}"));
+    Ok(())
+}
+
+async fn remove_voter(client: &mut Client, request: &RemoveRaftVoterRequest) -> Result<(), ClientError> {
+    let answer: RemoveRaftVoterResponse = client.ask("removeRaftVoter", To::Anyone, request).await?;
+    ClientError::check(answer.error_code, answer.error_message.as_deref())
 }
