@@ -28,7 +28,7 @@ const SCENARIOS: [&str; 8] = [
 pub type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// The values of `--shift-by` and `--to-offset`. They are parsed before the first request.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 pub struct NumberOptions {
     shift_by: Option<i64>,
     to_offset: Option<i64>,
@@ -36,12 +36,23 @@ pub struct NumberOptions {
 
 impl NumberOptions {
     pub fn read(options: &Options) -> Result<NumberOptions, OffsetsError> {
-        let number = |name| options.parsed(name).map_err(|ended| failed(ended.into_text()));
         Ok(NumberOptions {
-            shift_by: number("shift-by")?,
-            to_offset: number("to-offset")?,
+            shift_by: number(options, "shift-by")?,
+            to_offset: number(options, "to-offset")?,
         })
     }
+
+    /// Like `read`, for a tool that has no `--shift-by`.
+    pub fn read_to_offset(options: &Options) -> Result<NumberOptions, OffsetsError> {
+        Ok(NumberOptions {
+            shift_by: None,
+            to_offset: number(options, "to-offset")?,
+        })
+    }
+}
+
+fn number(options: &Options, name: &str) -> Result<Option<i64>, OffsetsError> {
+    options.parsed(name).map_err(|ended| failed(ended.into_text()))
 }
 
 /// Checks that there is at most one scenario. A missing one is noticed only by `target`, as in Kafka's tools.
@@ -145,10 +156,19 @@ pub async fn target(
         return at_time(client, options, &all(system::date().saturating_sub(duration))).await;
     }
     if let Some(file) = options.text("from-file")? {
-        return from_file(client, options, id, file).await;
+        return match from_file(client, options, id, file).await? {
+            Some(offsets) => Ok(offsets),
+            None if is_json(options) => Err(failed(format_args!("No reset plan for group {id} found"))),
+            None => {
+                print_line(error(format_args!("No reset plan for group {id} found")));
+                Ok(Offsets::new())
+            }
+        };
     }
     if options.has("to-current") {
-        return to_current(client, id, partitions).await;
+        let committed = offsets::committed(client, id).await.map_err(wrapped)?;
+        let current = |partition: &TopicPartition| Some(committed.get(partition)?.offset);
+        return to_current(client, partitions, current).await;
     }
     let scenarios = SCENARIOS.map(|scenario| format!("[{scenario}]")).join(", ");
     let missing = format!("Option '[reset-offsets]' requires one of the following scenarios: [{scenarios}]");
@@ -207,24 +227,31 @@ async fn at_time(client: &mut Client, options: &Options, wanted: &Offsets) -> Re
     Ok(offsets)
 }
 
-/// `--to-current`: keeps the committed offsets. Partitions without one get the end of their log.
-async fn to_current(client: &mut Client, id: &str, partitions: Vec<TopicPartition>) -> Result<Offsets, OffsetsError> {
-    let committed = offsets::committed(client, id).await.map_err(wrapped)?;
-    let (kept, new): (Vec<_>, Vec<_>) = partitions
-        .into_iter()
-        .partition(|partition| committed.contains_key(partition));
-    let mut offsets = found(client, &new.into_iter().map(|partition| (partition, LATEST)).collect()).await?;
-    let kept = kept.into_iter().filter_map(|partition| {
-        let offset = committed.get(&partition)?.offset;
-        Some((partition, offset))
-    });
-    offsets.extend(kept);
-    Ok(offsets)
+/// `--to-current`: keeps the group's current offsets. Partitions without one get the end of their log.
+pub async fn to_current(
+    client: &mut Client,
+    partitions: Vec<TopicPartition>,
+    current: impl Fn(&TopicPartition) -> Option<i64>,
+) -> Result<Offsets, OffsetsError> {
+    let (mut kept, mut new) = (Offsets::new(), Offsets::new());
+    for partition in partitions {
+        match current(&partition) {
+            Some(offset) => kept.insert(partition, offset),
+            None => new.insert(partition, LATEST),
+        };
+    }
+    kept.extend(found(client, &new).await?);
+    Ok(kept)
 }
 
 /// `--from-file`: reads the group's offsets from a CSV file as `--export` writes it. Lines without a group apply only
-/// if exactly one `--group` is given.
-async fn from_file(client: &mut Client, options: &Options, id: &str, file: &str) -> Result<Offsets, OffsetsError> {
+/// if exactly one `--group` is given. Returns `None` if no line applies.
+pub async fn from_file(
+    client: &mut Client,
+    options: &Options,
+    id: &str,
+    file: &str,
+) -> Result<Option<Offsets>, OffsetsError> {
     let text = text_of(file).map_err(|ended| failed(format_args!("java.io.IOException: {}", ended.into_text())))?;
     let alone = options.texts("group").len() == 1;
     let mut planned: Option<Offsets> = None;
@@ -240,12 +267,8 @@ async fn from_file(client: &mut Client, options: &Options, id: &str, file: &str)
         }
     }
     match planned {
-        Some(planned) => within_logs(client, planned).await,
-        None if is_json(options) => Err(failed(format_args!("No reset plan for group {id} found"))),
-        None => {
-            print_line(error(format_args!("No reset plan for group {id} found")));
-            Ok(Offsets::new())
-        }
+        Some(planned) => within_logs(client, planned).await.map(Some),
+        None => Ok(None),
     }
 }
 

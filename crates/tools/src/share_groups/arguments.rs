@@ -6,6 +6,8 @@ use crate::options::Options;
 
 /// Options that tell where to reset offsets to.
 const SCENARIOS: [&str; 3] = ["to-datetime", "to-earliest", "to-latest"];
+/// Those that Kafka 4.4 has added. The message about a missing scenario does not list them.
+pub const ADDED_SCENARIOS: [&str; 3] = ["to-offset", "to-current", "from-file"];
 
 /// Checks the options, and reports the first mistake.
 pub fn check(options: &Options) -> Result<(), ToolExit> {
@@ -43,13 +45,28 @@ fn check_reset(options: &Options) -> Result<(), ToolExit> {
     check_reset_mode(options)?;
     let message = "Option [reset-offsets] takes the option: [group]";
     refuse_if(options, !options.has("group"), message)?;
-    for needed in [&["all-topics", "topic"][..], &SCENARIOS] {
+    let scopes = ["all-topics", "topic"];
+    for (needed, added) in [(&scopes[..], &["from-file"][..]), (&SCENARIOS, &ADDED_SCENARIOS)] {
         let message = format!(
             "Option [reset-offsets] takes one of these options: [{}]",
             needed.join("], [")
         );
-        refuse_if(options, count(options, needed) == 0, &message)?;
+        refuse_if(options, count(options, needed) + count(options, added) == 0, &message)?;
     }
-    options.exclude("to-datetime", &["to-earliest", "to-latest"])?;
-    options.exclude("to-earliest", &["to-latest"])
+    options.exclude("topic", &["from-file"])?;
+    options.exclude("all-topics", &["from-file"])?;
+    // The message names two scenarios in this order.
+    let mut rest = &[
+        "to-offset",
+        "to-datetime",
+        "to-earliest",
+        "to-latest",
+        "to-current",
+        "from-file",
+    ][..];
+    while let [scenario, others @ ..] = rest {
+        options.exclude(scenario, others)?;
+        rest = others;
+    }
+    Ok(())
 }

@@ -1,10 +1,13 @@
 //! The actions of `kafka-share-groups` that change something: `--delete`, `--reset-offsets` and `--delete-offsets`.
 
 use crate::exit::ToolExit;
-use crate::group_offsets::reset::{NumberOptions, Offsets, check, partitions_of, show, target};
+use crate::group_offsets::reset::{
+    NumberOptions, Offsets, check, exported, from_file, partitions_of, show, target, to_current,
+};
 use crate::group_offsets::{OffsetsError, delete, error};
-use crate::group_tool::quoted;
+use crate::group_tool::{count, quoted};
 use crate::options::Options;
+use crate::share_groups::arguments::ADDED_SCENARIOS;
 use crate::share_groups::{TOOL, described, failed, start_offsets};
 use crate::table::widest;
 use crate::{java_exceptions, java_order, print_line};
@@ -69,6 +72,7 @@ async fn delete_group(client: &mut Client, id: &str, listed: &[ListedGroup]) -> 
 
 /// Computes new start offsets, and stores them with `--execute`. A group that does not exist yet is created.
 pub async fn reset_offsets(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
+    let numbers = NumberOptions::read_to_offset(options).map_err(ended)?;
     let id = options.text("group")?.unwrap_or_default();
     match described(client, id).await {
         Ok(group) if group.group_state != "Empty" => {
@@ -79,8 +83,6 @@ pub async fn reset_offsets(client: &mut Client, options: &Options) -> Result<(),
         }
         _ => {}
     }
-    let ended = |error: OffsetsError| error.into_exit(failed);
-    let refused = |failure: ClientError| failed(failure.to_string());
     let partitions = if options.has("topic") {
         partitions_of(client, options, options.texts("topic"))
             .await
@@ -89,15 +91,54 @@ pub async fn reset_offsets(client: &mut Client, options: &Options) -> Result<(),
         start_offsets(client, id).await.map_err(refused)?.into_keys().collect()
     };
     check(client, &partitions).await.map_err(ended)?;
-    let offsets = target(client, options, id, partitions, NumberOptions::default());
-    let offsets = offsets.await.map_err(ended)?;
+    let offsets = new_offsets(client, options, id, partitions, numbers).await?;
     if options.has("execute") {
         alter(client, id, &offsets).await.map_err(refused)?;
     }
     let mut offsets: Vec<(TopicPartition, i64)> = offsets.into_iter().collect();
     java_order::sort_partitions(&mut offsets, |(partition, _)| partition);
-    show(&[(id.to_owned(), offsets)]);
+    let reset = [(id.to_owned(), offsets)];
+    if options.has("export") {
+        print_line(exported(&reset, true));
+    } else if reset[0].1.is_empty() && count(options, &ADDED_SCENARIOS) > 0 {
+        // Unlike Kafka 4.3, Kafka 4.4 prints no titles for an empty table.
+        show(&[]);
+    } else {
+        show(&reset);
+    }
     Ok(())
+}
+
+/// Computes the start offsets for the scenario that the options name.
+async fn new_offsets(
+    client: &mut Client,
+    options: &Options,
+    id: &str,
+    partitions: Vec<TopicPartition>,
+    numbers: NumberOptions,
+) -> Result<Offsets, ToolExit> {
+    if let Some(file) = options.text("from-file")? {
+        let planned = from_file(client, options, id, file).await.map_err(ended)?;
+        if planned.is_none() {
+            print_line(error(format_args!("No reset plan for group {id} found.")));
+        }
+        Ok(planned.unwrap_or_default())
+    } else if options.has("to-current") {
+        let stored = start_offsets(client, id).await.map_err(refused)?;
+        // The start offset is negative until a member has fetched from the partition.
+        let current = |partition: &TopicPartition| Some(stored.get(partition)?.start_offset).filter(|at| *at >= 0);
+        to_current(client, partitions, current).await.map_err(ended)
+    } else {
+        target(client, options, id, partitions, numbers).await.map_err(ended)
+    }
+}
+
+fn ended(error: OffsetsError) -> ToolExit {
+    error.into_exit(failed)
+}
+
+fn refused(failure: ClientError) -> ToolExit {
+    failed(failure.to_string())
 }
 
 /// Stores start offsets. The error names the partitions that were refused.
