@@ -3,13 +3,17 @@
 //! The latency of a record is the time from `send` to its acknowledgement. The time of sending travels in the record's
 //! mark, a number that the producer hands back on delivery, so the tool keeps nothing per record.
 
+mod keys;
 mod payload;
+mod random;
 mod stats;
 
 use crate::commands::Arguments;
 use crate::exit::ToolExit;
 use crate::java_exceptions::exception;
+use crate::producer_perf_test::keys::Keys;
 use crate::producer_perf_test::payload::Payload;
+use crate::producer_perf_test::random::JavaRandom;
 use crate::producer_perf_test::stats::Stats;
 use crate::throttle::Throttle;
 use crate::{print_error, print_line, properties};
@@ -31,6 +35,8 @@ const NUMBERS: &[(&str, &str)] = &[
     ("--transaction-duration-ms", "Long"),
     ("--warmup-records", "Long"),
     ("--reporting-interval", "Long"),
+    ("--record-key-range", "Integer"),
+    ("--random-seed", "Long"),
 ];
 
 /// Statistics of all records, and of those after the warmup.
@@ -48,7 +54,10 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
     }
     let arguments = Arguments::parse_alone(HELP, &words, NUMBERS)?;
     let records = check(&arguments)?;
+    let keys = Keys::new(&arguments).map_err(|wrong| Arguments::refuse(HELP, wrong))?;
     let mut payload = Payload::new(&arguments)?;
+    // By default the seed is the same in each run, so that runs can be compared.
+    let mut random = JavaRandom::new(arguments.number("--random-seed").unwrap_or(0));
     let settings = settings(&arguments)?;
     let is_transactional = settings.transactional_id.is_some();
     let warmup: i64 = arguments.number("--warmup-records").unwrap_or(0);
@@ -78,13 +87,15 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
             measured.steady = Some(Stats::new(records - warmup, interval, true));
             measured.all.is_quiet = true;
         }
-        let value = payload.next(number);
+        // Kafka's tool draws the value first, too.
+        let value = payload.next(number, &mut random);
+        let key = keys.next(number, &mut random);
         let now = system::date();
         let record = Outgoing {
             topic,
             partition: None,
             timestamp: now,
-            key: None,
+            key: key.as_deref().map(str::as_bytes),
             value: Some(value),
             headers: &[],
             mark: mark(now - began, value.len(), warmup > 0 && number >= warmup),

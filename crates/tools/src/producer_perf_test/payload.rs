@@ -3,16 +3,18 @@
 use crate::commands::Arguments;
 use crate::exit::ToolExit;
 use crate::print_line;
-use ottla_types::seeded::SeededRandom;
+use crate::producer_perf_test::random::JavaRandom;
 use regex::Regex;
 use std::path::Path;
 
 /// How the values are made.
 pub enum Payload {
     /// Random letters, different in each record.
-    Letters { bytes: Vec<u8>, random: SeededRandom },
+    Letters(Vec<u8>),
+    /// The same letters as Kafka's tool makes. They are slower to make, so they are used only with `--random-seed`.
+    SeededLetters(Vec<u8>),
     /// A random line of `--payload-file`.
-    Lines { lines: Vec<String>, random: SeededRandom },
+    Lines(Vec<String>),
     /// The number of the record as text.
     Number(String),
 }
@@ -20,36 +22,35 @@ pub enum Payload {
 impl Payload {
     /// Chooses by the options: `--payload-file`, or else `--record-size`, or else the numbers of the records.
     pub fn new(arguments: &Arguments) -> Result<Payload, ToolExit> {
-        // The seed is the same in each run, so that runs can be compared.
-        let random = SeededRandom(1);
         if let Some(file) = arguments.text("--payload-file") {
             let delimiter = arguments.text("--payload-delimiter").unwrap_or("\\n");
-            let lines = read(Path::new(file), delimiter)?;
-            return Ok(Payload::Lines { lines, random });
+            return read(Path::new(file), delimiter).map(Payload::Lines);
         }
         Ok(match arguments.number::<usize>("--record-size") {
-            Some(size) => Payload::Letters {
-                bytes: vec![0; size],
-                random,
-            },
+            Some(size) if arguments.has("--random-seed") => Payload::SeededLetters(vec![0; size]),
+            Some(size) => Payload::Letters(vec![0; size]),
             None => Payload::Number(String::new()),
         })
     }
 
     /// Returns the value for the record with this number.
-    pub fn next(&mut self, number: u64) -> &[u8] {
+    pub fn next(&mut self, number: u64, random: &mut JavaRandom) -> &[u8] {
         match self {
-            Payload::Letters { bytes, random } => {
+            Payload::Letters(bytes) => {
                 // One random number gives eight letters: each of its bytes is scaled to the range A to Z.
                 for eight in bytes.chunks_mut(8) {
-                    for (letter, byte) in eight.iter_mut().zip(random.draw().to_le_bytes()) {
+                    for (letter, byte) in eight.iter_mut().zip(random.bytes()) {
                         *letter = b'A' + ((u16::from(byte) * 26) >> 8) as u8;
                     }
                 }
                 bytes
             }
-            Payload::Lines { lines, random } => {
-                let place = random.draw() % lines.len().max(1) as u64;
+            Payload::SeededLetters(bytes) => {
+                bytes.fill_with(|| b'A' + random.below(26) as u8);
+                bytes
+            }
+            Payload::Lines(lines) => {
+                let place = random.below(lines.len().clamp(1, i32::MAX as usize) as u32);
                 lines.get(place as usize).map_or(&[], |line| line.as_bytes())
             }
             Payload::Number(text) => {
