@@ -21,7 +21,11 @@ use std::time::Duration;
 const HELP: &str = include_str!("help/verifiable-consumer.txt");
 
 /// Options with numeric values, and their Java types.
-const NUMBERS: &[(&str, &str)] = &[("--max-messages", "Integer"), ("--session-timeout", "Integer")];
+const NUMBERS: &[(&str, &str)] = &[
+    ("--max-messages", "Integer"),
+    ("--session-timeout", "Integer"),
+    ("--close-timeout", "Integer"),
+];
 
 /// Maximum number of records of one poll, as in Kafka's consumer.
 const AT_ONCE: u64 = 500;
@@ -70,7 +74,14 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
             format_args!("Error during processing, terminating consumer process: {failure}"),
         );
     }
-    let revoked = consumer.close().await;
+    let revoked = match arguments.number::<i32>("--close-timeout") {
+        Some(limit) => {
+            consumer
+                .close_within(Duration::from_millis(limit.try_into().unwrap_or(0)))
+                .await
+        }
+        None => consumer.close().await,
+    };
     if !revoked.is_empty() {
         print_assignment(AssignmentChange::Revoked(revoked));
     }

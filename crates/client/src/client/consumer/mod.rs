@@ -589,9 +589,14 @@ impl Consumer {
     }
 
     /// Leaves the group, so that other members get the partitions at once. Returns those partitions.
-    pub async fn close(mut self) -> Vec<(CompactString, i32)> {
+    pub async fn close(self) -> Vec<(CompactString, i32)> {
+        self.close_within(CLOSING).await
+    }
+
+    /// Like `close`, with another time limit.
+    pub async fn close_within(mut self, limit: Duration) -> Vec<(CompactString, i32)> {
         // If this fails, the group removes the member when its session times out.
-        let _ = timeout(CLOSING, self.commit_and_leave()).await;
+        let _ = timeout(limit, self.commit_and_leave()).await;
         let partitions = self.partitions.into_iter();
         partitions.map(|partition| (partition.topic, partition.index)).collect()
     }
