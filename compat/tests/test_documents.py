@@ -25,6 +25,10 @@ from harness.settings import read_properties
 
 BLOCK = re.compile(r"(?ms)^```(\w+) ([\w ]+)\n(.*?)^```")
 GUIDES = [document for document in sorted(ROOT.glob("docs/**/*.md")) if BLOCK.search(document.read_text())]
+# These guides continue after a section of another one, which is tested first.
+PREPARATIONS = {
+    "upgrade": ("operate/run-a-cluster.md", "Three small files"),
+}
 ADDRESSES = {"a": "127.0.21.1", "b": "127.0.21.2", "c": "127.0.21.3"}
 PRINTS_NOTHING = "--under-replicated-partitions"
 # The id that stands for the user `ottla`. Only root can give files to another user.
@@ -49,7 +53,7 @@ def test_readme_example_prints_what_it_says():
 @pytest.mark.needs("openssl", "dpkg-deb")
 @pytest.mark.parametrize("guide", GUIDES, ids=lambda guide: guide.stem)
 def test_commands_of_the_guide_work(guide, machines):
-    for language, names, block in BLOCK.findall(guide.read_text()):
+    for language, names, block in BLOCK.findall(preparation_for(guide) + guide.read_text()):
         targets = [machines[name] for name in names.removesuffix(" client").split()]
         if language == "properties":
             for machine in targets:
@@ -60,6 +64,13 @@ def test_commands_of_the_guide_work(guide, machines):
                 list(pool.map(lambda machine: machine.run_block(block), targets))
         for machine in targets:
             machine.assert_secrets_are_private()
+
+
+def preparation_for(guide):
+    if guide.stem not in PREPARATIONS:
+        return ""
+    other, heading = PREPARATIONS[guide.stem]
+    return (ROOT / "docs" / other).read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
 
 
 @pytest.fixture(scope="module")
