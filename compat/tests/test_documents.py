@@ -27,6 +27,7 @@ BLOCK = re.compile(r"(?ms)^```(\w+) ([\w ]+)\n(.*?)^```")
 GUIDES = [document for document in sorted(ROOT.glob("docs/**/*.md")) if BLOCK.search(document.read_text())]
 # These guides continue after a section of another one, which is tested first.
 PREPARATIONS = {
+    "security": ("operate/secure-cluster.md", "Certificates"),
     "upgrade": ("operate/run-a-cluster.md", "Three small files"),
 }
 ADDRESSES = {"a": "127.0.21.1", "b": "127.0.21.2", "c": "127.0.21.3"}
