@@ -1,4 +1,4 @@
-"""Installs the packages as users would, and runs their own tests and the recipes of docs/test/testing.md.
+"""Installs the packages as users would, and runs their own tests and the recipes in docs/test/.
 
 There are three builds: `libraries` has only those for tests, `packed` has all packages around the program under test,
 and `release` has all packages around static programs for x86-64 and ARM.
@@ -23,7 +23,8 @@ from support import require, slow
 
 SOURCES = ROOT / "packages"
 MACHINE = platform.machine()
-RECIPES = dict(re.findall(r"(?ms)^```\w+ file=(\S+)\n(.*?)^```", (ROOT / "docs/test/testing.md").read_text()))
+GUIDES = "".join(guide.read_text() for guide in sorted(ROOT.glob("docs/test/*.md")))
+RECIPES = dict(re.findall(r"(?ms)^```\w+ file=(\S+)\n(.*?)^```", GUIDES))
 # These JVMs live for seconds, so their optimizing compiler is not worth its cost.
 JVM_OPTIONS = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
 
