@@ -9,7 +9,6 @@ from .paths import ROOT, USER_CACHE, locked
 from .process import run
 
 TOOLS = USER_CACHE / "ottla-tools"
-os.environ["PATH"] += f":/usr/sbin:/sbin:{TOOLS}-cargo-deny/bin:{TOOLS}-weed/bin:{TOOLS}-helm/bin"
 
 # Shell commands that succeed if the prerequisite is there. Also, `deb:NAME` stands for any Debian package.
 PROBES = {
@@ -28,7 +27,8 @@ DEBIAN = {name: name for name in ("bash-static", "chromium", "cmake", "curl", "k
     "mvn": "maven",
     "qemu-aarch64-static": "qemu-user-static",
 }
-CONDA = {"cargo-deny": "cargo-deny", "helm": "kubernetes-helm=4.2", "weed": "seaweedfs=4.18"}
+CONDA = {"cargo-deny": "cargo-deny", "helm": "kubernetes-helm=4.2", "mdbook": "mdbook=0.5", "weed": "seaweedfs=4.18"}
+os.environ["PATH"] += ":/usr/sbin:/sbin" + "".join(f":{TOOLS}-{name}/bin" for name in CONDA)
 
 
 def missing(*names):

@@ -1,7 +1,7 @@
-"""The commands in the README and in the guides work. Each machine of a guide is a directory and a loopback address.
+"""The manual is complete, and the commands in the README and in the guides work.
 
-The commands find only what the .deb contains and what every Debian has. `systemctl` is imitated from the package's
-unit file; test_service.py uses the real one.
+Each machine of a guide is a directory and a loopback address. The commands find only what the .deb contains and what
+every Debian has. `systemctl` is imitated from the package's unit file; test_service.py uses the real one.
 
 A code block runs if it is marked with its language and its machines. `client` marks the client's file, not the
 broker's. A command that should print nothing is repeated until it does, and so is one with the comment
@@ -15,6 +15,7 @@ import re
 import shutil
 import socket
 import subprocess
+import tomllib
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -24,6 +25,8 @@ from harness import ROOT, Node, Process, free_port, ottla, run, wait_for_value, 
 from harness.settings import read_properties
 
 BLOCK = re.compile(r"(?ms)^```(\w+) ([\w ]+)\n(.*?)^```")
+HTML_LINK = re.compile(r'<(?:a|img|link|script)\b[^>]* (?:href|src)="([^"]*)"')
+PAGES = [str(page.relative_to(ROOT / "docs")) for page in ROOT.glob("docs/**/*.md") if page.name != "SUMMARY.md"]
 GUIDES = [document for document in sorted(ROOT.glob("docs/**/*.md")) if BLOCK.search(document.read_text())]
 # These guides continue after a section of another one, which is tested first.
 PREPARATIONS = {
@@ -37,10 +40,41 @@ SERVICE_USER = os.geteuid() or 54321
 SYSTEM_PROGRAMS = "cat chmod chown cp cut echo find grep head install mkdir openssl printf rm sed sh tar gzip"
 
 
-def test_index_lists_every_document():
+def test_landing_page_links_to_every_guide():
     links = re.findall(r"\]\((.*?)\)", (ROOT / "docs/README.md").read_text())
-    guides = {str(document.relative_to(ROOT / "docs")) for document in ROOT.glob("docs/**/*.md")}
-    assert {guide for guide in guides if not guide.startswith("internals/")} <= {"README.md", *links}
+    assert {page for page in PAGES if not page.startswith("internals/")} <= {"README.md", *links}
+
+
+def test_every_private_wire_field_is_documented():
+    definitions = "".join(file.read_text() for file in ROOT.glob("crates/messages/definitions/**/*.txt"))
+    fields = re.findall(r"(ottla_\w+): .*#(\d+)", definitions)
+    assert fields and len(fields) == definitions.count("ottla_")
+    rows = re.findall(r"(?m)^\| `(ottla_\w+)` \| (\d+) \|", (ROOT / "docs/reference/wire-fields.md").read_text())
+    assert sorted(rows) == sorted(fields)
+
+
+@pytest.mark.needs("mdbook")
+def test_manual_has_every_page_with_working_links_and_search(tmp_path):
+    # mdBook only warns of text that it takes for an HTML tag, and so leaves out.
+    assert "WARN" not in run("mdbook build --dest-dir", tmp_path, cwd=ROOT).stderr
+    names = [page.replace("README.md", "index.md").removesuffix(".md") + ".html" for page in PAGES]
+    assert [name for name in names if not (tmp_path / name).exists()] == [], "add these to docs/SUMMARY.md"
+    (search_index,) = (file.read_text() for file in tmp_path.glob("searchindex*.js"))
+    assert [name for name in names if f'"{name}#' not in search_index] == []
+
+    repository = tomllib.loads((ROOT / "book.toml").read_text())["output"]["html"]["git-repository-url"]
+    pages = {file: file.read_text() for file in tmp_path.rglob("*.html")}
+
+    def resolves(page, link):
+        path, _, anchor = link.partition("#")
+        if path.startswith(f"{repository}/blob/main/"):
+            return (ROOT / path.removeprefix(f"{repository}/blob/main/")).exists()
+        target = (page.parent / path).resolve() if path else page
+        is_there = target.is_relative_to(tmp_path) and target.exists()
+        return "://" in path or (is_there and (not anchor or f'id="{anchor}"' in pages[target]))
+
+    links = [(page, link) for page, html in pages.items() for link in HTML_LINK.findall(html)]
+    assert [f"{page.relative_to(tmp_path)}: {link}" for page, link in links if not resolves(page, link)] == []
 
 
 @pytest.mark.needs("kcat")
