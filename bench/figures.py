@@ -38,23 +38,14 @@ def ratios(reference, measured):
     return [value / base for base, value in pairs if base and not isinstance(base, str)]
 
 
-def meets_limit(row, figure):
-    sides = figure["sides"].values()
-    value = median(ratios(*sides)) if len(sides) == 2 else median(*sides)
-    return row.get("min", value) <= value <= row.get("max", value)
+def exceeded_limits(figures):
+    """The rows whose ratio, or whose figure if they have no reference, is above their `max`."""
 
+    def value(sides):
+        return median(ratios(*sides)) if len(sides) == 2 else median(*sides)
 
-def verdict(row, figure):
-    if "min" not in row and "max" not in row:
-        return row.get("verdict", "")
-    limit = f"≥ {row['min']}" if "min" in row else f"≤ {row['max']}"
-    unit = "×" if len(figure["sides"]) == 2 else row["unit"]
-    kind = "required" if "required" in row else "aim"
-    return f"{kind} {limit} {unit}: {'met' if meets_limit(row, figure) else 'missed'}"
-
-
-def missed_requirements(figures):
-    return [name for name in figures if "required" in ROWS.get(name, {}) and not meets_limit(ROWS[name], figures[name])]
+    limited = (name for name in figures if "max" in ROWS.get(name, {}))
+    return [name for name in limited if value(figures[name]["sides"].values()) > ROWS[name]["max"]]
 
 
 def short(number):
@@ -83,6 +74,6 @@ def comparison(figures):
         for label, values in others:
             if factors := ratios(reference, values):
                 cells[label] += f" **{short(median(factors))} ×**"
-        title = f"{name}: {ROWS[name]['unit']} {verdict(ROWS[name], figure)}" if name in ROWS else name
+        title = f"{name}: {ROWS[name]['unit']}" if name in ROWS else name
         rows.append([title, *(cells.get(label, "") for label in labels)])
     return table(["", *labels], rows)

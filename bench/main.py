@@ -4,7 +4,7 @@
   bench/run throughput.bare --peers old/ottla,new/ottla   one workload, on two builds
   bench/run --report                                      draws the stored results into the documents
 
-The exit status is 1 if a workload fails, or if a required row of docs/reference/performance.md misses its limit.
+The exit status is 1 if a workload fails, or if a row exceeds its limit in rows.toml.
 """
 
 import argparse
@@ -54,7 +54,6 @@ def parse_options(known):
     add("--ottla", default=os.environ.get("OTTLA"), metavar="PROGRAM", help="default: a build with the profile `dist`")
     add("--peers", default="kafka,ottla", help="ottla, kafka, kfake, a build of Ottla, or HOST:PORT[:PID], with commas")
     add("--brokers", type=int, default=1, metavar="N", help="brokers of each peer, and replicas of each partition")
-    add("--baseline", metavar="PROGRAM", help="an earlier build, for traffic.replicated")
     add("--override", action="append", default=[], metavar="KEY=VALUE", help="a setting for all brokers")
     add("--written", action="store_true", help="write a record to each partition of idle.partitions first")
     add("--save", type=Path, metavar="FILE", help="store the figures in this JSON file, and keep its others")
@@ -106,7 +105,7 @@ def measure(name, workload, options, directory):
     print(f"\n## {name}\n\n{figures.comparison(bench.figures)}", flush=True)
     if options.save and not bench.failures:
         figures.save(options.save, bench.figures)
-    return bench.failures + ([] if options.tiny else figures.missed_requirements(bench.figures))
+    return bench.failures + ([] if options.tiny else figures.exceeded_limits(bench.figures))
 
 
 def main():

@@ -3,7 +3,7 @@
 from statistics import median
 
 import svg
-from figures import ROWS, load, ratios, short, summary, table, verdict
+from figures import ROWS, load, ratios, short, summary, table
 from harness import ROOT
 
 BEGIN = "<!-- bench/run --report writes from here -->"
@@ -42,11 +42,15 @@ TRAFFIC_PANELS = {
 def write():
     draw_readme_chart(load(ROOT / "bench/results/chart.json"))
     figures = load(ROOT / "bench/results/performance.json")
-    head = ["row", "work", "measured", "against", "ratio (min–max)", "limit"]
+    head = ["row", "work", "Ottla", "compared with", "ratio (min–max)"]
+    replicated = [name for name in ROWS if name.startswith("replicated-")]
     parts = [
+        "### Three replicas, beside Apache Kafka",
+        table(head, (cells(name, figures[name]) for name in replicated)),
+        "### Idle things, traffic and maintenance",
         draw_rows(figures, IDLE_PANELS, "idle-cost", "What idle partitions, connections and groups cost"),
         draw_rows(figures, TRAFFIC_PANELS, "traffic-cost", "Ottla against the machine's limits and other brokers"),
-        table(head, (cells(name, figures[name]) for name in ROWS)),
+        table(head, (cells(name, figures[name]) for name in ROWS if name not in replicated)),
         table(["phase of `restarts`", "seconds", "memory of all nodes after it, MB"], phases(figures)),
     ]
     document = ROOT / "docs/reference/performance.md"
@@ -91,7 +95,7 @@ def cells(name, figure):
         against = f"{label}: {short(median(reference))} {row['unit']}"
         ratio = summary(ratios(reference, measured), " ×")
     value = summary([median(measured)], f" {row['unit']}")
-    return [f"`{name}`", row["title"].format(**figure["sizes"]), value, against, ratio, verdict(row, figure)]
+    return [f"`{name}`", row["title"].format(**figure["sizes"]), value, against, ratio]
 
 
 def phases(figures):

@@ -33,7 +33,7 @@ def bench_search(bench):
 
     def measure(command):
         times = {codec: milliseconds(find, f"topic={codec}; {command}") for codec in CODECS}
-        return {f"{count:,} records, compression {codec}: ms (aim: 0.5 × kcat)": ms for codec, ms in times.items()}
+        return {f"{count:,} records, compression {codec}: ms": ms for codec, ms in times.items()}
 
     kcat = f"kcat -C -e -q -b {peer.bootstrap} -t $topic"
     search = f"{shlex.quote(str(ottla()))} search --bootstrap-server {peer.bootstrap} --topic $topic"
@@ -71,7 +71,7 @@ def bench_clear(bench):
                 node.write(topic, batch)
             times.append(milliseconds(clear, node))
         assert not any(map(node.consume, TOPICS))
-        return {"clear: ms (aim: 5)": statistics.median(times), f"slowest of {len(times)}: ms": max(times)}
+        return {"clear: ms": statistics.median(times), f"slowest of {len(times)}: ms": max(times)}
 
     idle = bench.options.partitions
     bench.compare(measure, {"ten topics": start(0), f"beside {idle:,} idle partitions": start(idle)})

@@ -18,7 +18,7 @@ def bench_rebalance(bench):
         figures = {}
         for protocol, present in itertools.product(("classic", "consumer"), (members - 1, 0)):
             result = peer.kbench("rebalance", group=uuid.uuid4().hex, protocol=protocol, already=present, **sizes)
-            figures[f"{protocol}, {members - present} join {present}: ms (aim: 0.5 × Kafka)"] = result["ms"]
+            figures[f"{protocol}, {members - present} join {present}: ms"] = result["ms"]
         return figures
 
     bench.compare(measure, start_peers(bench), warm_ups=2)
@@ -30,7 +30,7 @@ def bench_commits(bench):
 
     def measure(peer):
         result = peer.kbench("commits", n=count, partitions=min(100, bench.options.busy_partitions))
-        return {f"{count:,} commits: broker CPU s (aim: 0.3 × Kafka)": result["cpu"]}
+        return {f"{count:,} commits: broker CPU s": result["cpu"]}
 
     bench.compare(measure, start_peers(bench), warm_ups=2)
 
@@ -49,7 +49,7 @@ def bench_memory(bench):
         figures = {}
         for kind, title in IDLE_GROUPS.items():
             before = memory_after(peer, kind=kind, n=100, group=f"warm-{kind}")
-            figures[f"{title}: KiB (aim: 2)"] = 1e3 * (memory_after(peer, kind=kind, n=count) - before) / count
+            figures[f"{title}: KiB"] = 1e3 * (memory_after(peer, kind=kind, n=count) - before) / count
         peer.close()
         return figures
 
@@ -66,7 +66,7 @@ def bench_loading(bench):
 
     def measure(peer):
         peer.stop()
-        return {"start until all offsets are served: ms (aim: 1,000)": milliseconds(load, peer)}
+        return {"start until all offsets are served: ms": milliseconds(load, peer)}
 
     peers = start_peers(bench)
     for peer in peers.values():

@@ -115,9 +115,9 @@ def watch(copier, target, topic, count):
     seconds, cpu, target_cpu = (after - before for before, after in zip(began, clocks(), strict=True))
     gigabytes = count * RECORD_BYTES / 1e9
     return {
-        "MB/s (aim: 3 ×)": 1e3 * gigabytes / seconds,
-        "CPU s/GB (aim: 0.1 ×)": cpu / gigabytes,
-        "peak memory: MB (aim: 0.1 ×)": copier.counter("VmHWM", "status") * 1024 / 1e6,
+        "MB/s": 1e3 * gigabytes / seconds,
+        "CPU s/GB": cpu / gigabytes,
+        "peak memory: MB": copier.counter("VmHWM", "status") * 1024 / 1e6,
         "target's CPU s/GB": target_cpu / gigabytes,
         "start: s": began[0] - spawned[0],
     }

@@ -46,11 +46,11 @@ def bench_partitions(bench):
     for _ in range(bench.options.rounds):
         peer = bench.start()
         large = {"large": bench.options.busy_partitions}
-        figures = {"create a large topic: ms (aim: 100)": milliseconds(peer.request_topics, large)}
+        figures = {"create a large topic: ms": milliseconds(peer.request_topics, large)}
         peer.wait_for_replicas(large)
         peer.with_topics(**many_topics(max(1, bench.options.partitions - large["large"])))
-        figures["SIGTERM until exit: ms (aim: 200)"] = milliseconds(peer.stop)
-        bench.record("Ottla", figures | {"restart: ms (aim: 2,000)": milliseconds(peer.start)})
+        figures["SIGTERM until exit: ms"] = milliseconds(peer.stop)
+        bench.record("Ottla", figures | {"restart: ms": milliseconds(peer.start)})
         peer.close()
         shutil.rmtree(peer.nodes[0].data)
 
@@ -60,7 +60,7 @@ def bench_crash(bench):
     peer = bench.start().with_topics(large=1)
     peer.kbench("rawproduce", topic="large", partitions=1, secs=120, bytes=2e6 * bench.options.megabytes)
     peer.nodes[0].kill()
-    bench.record("Ottla", {"restart: ms (aim: 1,000)": milliseconds(peer.start)})
+    bench.record("Ottla", {"restart: ms": milliseconds(peer.start)})
 
 
 def bench_cluster(bench):
@@ -74,18 +74,18 @@ def bench_cluster(bench):
         peer = bench.peer(settings={"broker.session.timeout.ms": 4000}, brokers=3)
         for node in peer.nodes:
             node.format()
-        figures = {"start until all are unfenced: ms (aim: 300)": milliseconds(peer.start)}
+        figures = {"start until all are unfenced: ms": milliseconds(peer.start)}
         time.sleep(1)
-        figures["CPU when idle: % of a core (aim: 0.2)"] = idle_percent(peer, 20 * bench.options.seconds)
+        figures["CPU when idle: % of a core"] = idle_percent(peer, 20 * bench.options.seconds)
         peer.brokers[0].kill()
         wait_for_brokers(peer.brokers[1], 2)
-        figures["a killed and fenced broker returns: ms (aim: 1,000)"] = milliseconds(join, peer.brokers[0], 3)
+        figures["a killed and fenced broker returns: ms"] = milliseconds(join, peer.brokers[0], 3)
         topics = [dict(name=f"t{n}", num_partitions=1, replication_factor=1) for n in range(bench.options.partitions)]
         for first in range(0, len(topics), 100):
             peer.call("CreateTopics", 4, topics=topics[first : first + 100])
         late = peer.cluster.add_broker()
         late.format()
-        bench.record("Ottla", figures | {"a broker joins many topics: ms (aim: 1,000)": milliseconds(join, late, 4)})
+        bench.record("Ottla", figures | {"a broker joins many topics: ms": milliseconds(join, late, 4)})
         peer.close()
 
 

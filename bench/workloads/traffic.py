@@ -1,11 +1,10 @@
-"""The cost of traffic, against the machine's limits, other brokers, or an earlier build."""
+"""The cost of traffic, against the machine's limits or other brokers."""
 
 import json
 import tempfile
 import uuid
 
 from harness import run
-from measurement import progress
 from peers import build_kbench
 
 
@@ -29,18 +28,28 @@ def bench_bare(bench):
 
 
 def bench_replicated(bench):
-    """The rows `replicated-*`. They need --baseline."""
+    """The rows `replicated-*`."""
     seconds = bench.options.seconds
 
-    def transactions(peer):
-        return {"replicated-txn": peer.kbench("transactions", topic="busy", records=10, secs=seconds)["cpu_ms_each"]}
+    def measure(peer):
+        with peer.temporary_topic() as topic:
+            load = dict(size=1024, acks="all", secs=3 * seconds, bytes=bench.options.megabytes * 1e6)
+            produced = peer.kbench("produce", topic=topic, **load)
+        single = peer.latency(4 * seconds)
+        transactions = peer.kbench("transactions", topic="busy", records=10, secs=2 * seconds)
+        return {
+            "replicated-produce": produced["MB/s"],
+            "replicated-cpu": produced["cpu/GB"],
+            "replicated-p50": single["p50_ms"],
+            "replicated-p99": single["p99_ms"],
+            "replicated-record": single["cpu_ms_each"],
+            "replicated-txn": transactions["cpu_ms_each"],
+            "replicated-memory": peer.memory(),
+        }
 
-    if not bench.options.baseline:
-        return progress("skipped: there is no --baseline")
-    builds = {"baseline": bench.options.baseline, "Ottla": "ottla"}
-    sides = {label: bench.start(build, brokers=3).with_topics(busy=6) for label, build in builds.items()}
-    bench.compare(lambda peer: {"replicated-record": peer.latency(seconds)["cpu_ms_each"]}, sides)
-    bench.compare(transactions, sides)
+    sides = {label: bench.start(label.lower(), brokers=3).with_topics(busy=6) for label in ("Kafka", "Ottla")}
+    # The JVM compiles Kafka's code while it runs.
+    bench.compare(measure, sides, warm_ups=4)
 
 
 def bench_spread(bench):

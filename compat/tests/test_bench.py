@@ -28,7 +28,7 @@ def bench(*args):
 @pytest.mark.parametrize("module", MODULES)
 def test_workloads_run(module):
     require(*NEEDS.get(module, []))
-    assert f"## {module}." in bench(module, "--peers ottla --baseline", ottla()).stdout
+    assert f"## {module}." in bench(module, "--peers ottla").stdout
 
 
 @pytest.mark.needs("kafka", "go")
