@@ -169,8 +169,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("supervisor", &["builder", "controls", "error", "nodes"]),
     ("cluster", &["builder", "error", "nodes", "supervisor"]),
     ("typed_controls", &["cluster", "error"]),
-    ("run", &["broker", "images", "logging", "storage"]),
-    ("local_cluster", &["logging", "run", "storage"]),
+    ("first_steps", &["images", "tools"]),
+    ("run", &["broker", "first_steps", "images", "logging", "storage"]),
+    ("local_cluster", &["first_steps", "logging", "run", "storage"]),
     (
         "monitoring",
         &[
@@ -212,7 +213,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("page", &["auth", "client", "hosting", "metadata", "search", "share"]),
     ("search", &["client", "hosting"]),
     ("mirror", &["client"]),
-    ("cli", &["broker", "images", "format", "local_cluster", "run", "tools"]),
+    (
+        "cli",
+        &["broker", "images", "format", "local_cluster", "run", "tier", "tools"],
+    ),
 ];
 
 /// Modules that build and start a node, so they may import everything.

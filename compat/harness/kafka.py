@@ -77,7 +77,8 @@ class Kafka:
 
     def tier_plugin(self):
         """The class path of LocalTieredStorage, Kafka's only plugin for tiered storage. It is a part of its tests."""
-        copy = f"mvn -q -B dependency:copy -Dartifact=org.apache.kafka:kafka-storage:{self.version}:jar:test"
+        jar = "test-fixtures" if self.release == "4.4" else "test"
+        copy = f"mvn -q -B dependency:copy -Dartifact=org.apache.kafka:kafka-storage:{self.version}:jar:{jar}"
         directory = cached(JARS / f"{self.version}-tier", lambda path: run(copy, [f"-DoutputDirectory={path}"]))
         return f"{directory}/*"
 

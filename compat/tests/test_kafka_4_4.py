@@ -1,4 +1,4 @@
-"""Behaviour that Kafka 4.4 has added, on Ottla and on that release. Single responses are in protocol-tests/kafka-4.4."""
+"""Behaviour that Kafka 4.4 has added, on Ottla and on that release. protocol-tests/ compares single responses."""
 
 import pytest
 from confluent_kafka import KafkaError, Producer
@@ -6,7 +6,6 @@ from confluent_kafka import KafkaError, Producer
 from harness import Cluster, Kafka, ottla, run, wait_for_value, wait_until
 from harness.settings import QUICK_GROUPS, with_minimum
 from support import slow
-from support.outputs import rows
 from support.tiered import TOPIC, LocalTierCluster
 from support.word_count import Text
 
@@ -33,20 +32,18 @@ def cluster(kind):
 
 @pytest.mark.needs("kcat")
 def test_a_share_group_reads_an_added_partition_from_its_first_record(cluster):
-    def start_offsets():
-        output = cluster.tool("share-groups --describe --group workers", check=False)
-        return [row[-2] for row in rows(output, "workers")]
-
     consume = "console-share-consumer --topic jobs --group workers"
     cluster.create_topic("jobs")
     cluster.produce("jobs", ["before the group"])
     with cluster.spawn_tool(consume) as consumer:
-        wait_for_value(start_offsets, ["1"])
+        wait_until(lambda: cluster.produce("jobs", ["probe"]) or "probe" in consumer.log(), "the group has begun")
         consumer.stop()
+        assert "before the group" not in consumer.log()
     cluster.tool("topics --alter --topic jobs --partitions 2")
     wait_until(lambda: len(cluster.leaders("jobs")) == 2)
     cluster.produce("jobs", ["first"], "-p 1")
-    assert cluster.tool(consume, "--max-messages 1 --timeout-ms 60000") == "first\n"
+    with cluster.spawn_tool(consume) as consumer:
+        consumer.wait_for_log("first")
 
 
 def test_no_replica_is_assigned_to_a_cordoned_broker(cluster, request):

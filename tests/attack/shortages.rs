@@ -22,7 +22,7 @@ fn a_leader_whose_disk_is_full_makes_way_for_a_replica_with_room() {
     let mut cluster = Cluster::start(&LONG_TIMEOUTS);
     cluster.take(1).stop();
     cluster.start_broker_with(1, |start| {
-        start.set("ottla.log.dir.reserved.bytes", &u64::MAX.to_string())
+        start.set("ottla.log.dir.reserved.bytes", &i64::MAX.to_string())
     });
     cluster.create_topic("t", &[1, 2, 3]);
     assert_eq!(produce(&mut cluster.client(1), "t"), STORAGE_ERROR);

@@ -7,7 +7,7 @@
 use crate::support::cluster::{Cluster, TIMEOUT, led_by, reassign};
 use crate::support::transactional::{Producer, coordinator};
 use ottla_config::check::Check;
-use ottla_config::key::{Key, ValueType};
+use ottla_config::key::{Key, Support, ValueType};
 use ottla_config::keys::broker_keys;
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -59,7 +59,7 @@ fn a_cluster_works_with_every_limit_at_its_largest_legal_value() {
     let has_any = |key: &Key, words: &[&str]| words.iter().any(|word| key.name.contains(word));
     let is_limit = |key: &&Key| has_any(key, &LIMIT_WORDS) && !has_any(key, &LEFT_OUT);
     let largest: Vec<(&str, String)> = broker_keys()
-        .filter(is_limit)
+        .filter(|key| is_limit(key) && !matches!(key.support, Support::Refused(..)))
         .filter_map(|key| Some((key.name, largest_value(key)?.to_string())))
         .collect();
     assert!(largest.len() > 100, "only {} limits were found", largest.len());

@@ -143,7 +143,8 @@ class LocalTierCluster(TieredCluster):
     def __init__(self, brokers, controller, directory, kafka=KAFKA):
         self.tier = directory / "kafka-tiered-storage"
         plugin = "org.apache.kafka.server.log.remote.storage.LocalTieredStorage"
-        settings = SETTINGS | plugin_settings(plugin, kafka.tier_plugin() if "kafka" in brokers else None, {"dir": directory})
+        class_path = kafka.tier_plugin() if "kafka" in brokers else None
+        settings = SETTINGS | plugin_settings(plugin, class_path, {"dir": directory})
         settings |= {f"{METADATA_TOPIC}.replication.factor": 2, f"{METADATA_TOPIC}.min.isr": 1}
         settings |= with_minimum("group.share", {"heartbeat.interval.ms": 500})
         for topic in "offsets.topic", "transaction.state.log", "share.coordinator.state.topic", METADATA_TOPIC:

@@ -583,7 +583,9 @@ mod tests {
 
     #[test]
     fn the_rate_of_log_verification_must_be_a_number() {
-        let rate = |text: &str| config(&format!("{VERIFY_RATE}={text}")).map(|node| node.verified_bytes_per_second);
+        let rate = |text: &str| {
+            config(&format!("ottla.log.verify.bytes.per.second={text}")).map(|node| node.verified_bytes_per_second)
+        };
         let rates = ["0", "1000", "-1", "fast"].map(|text| rate(text).ok());
         assert_eq!(rates, [Some(0), Some(1000), None, None]);
     }

@@ -2,7 +2,7 @@
 //!
 //! A row reads `"name" Type = default, check, importance, origin, "documentation", support;`. `key.rs` explains the
 //! columns, and `check.rs` the checks. To use a new broker key, add a row to a table here and a line to `getters.rs`.
-//! Then `OTTLA_RECORD=1 cargo test --test reference` writes it into the manual.
+//! Then `RECORD=1 cargo test --test reference` writes it into the manual.
 
 use crate::key::Key;
 use std::collections::HashMap;

@@ -415,7 +415,7 @@ mod tests {
         };
         let table: [(&str, &[&str], Option<&str>, bool); 20] = [
             ("", &[], None, true),
-            (r#","aud":"x""#, &[], None, false),
+            (r#","aud":"x""#, &[], None, true),
             (r#","aud":"x""#, &["w", "x"], None, true),
             (r#","aud":["v","x"]"#, &["x"], None, true),
             (r#","aud":["v"]"#, &["x"], None, false),

@@ -61,6 +61,24 @@ fn the_states_of_a_group_are_checked_again_after_a_while() {
 }
 
 #[test]
+fn only_partitions_that_came_after_the_subscription_count_as_added() {
+    let mut driver = coordinator(0);
+    let mut cluster = Cluster::default();
+    let topic = cluster.topic("t", 2);
+    let added = |driver: &mut Driver, cluster: &Cluster| {
+        driver.world.image = Arc::new(cluster.image());
+        let wanted = beat(driver, "a", 0).unwrap().to_initialize;
+        Vec::from_iter(wanted.added[&topic].iter().copied())
+    };
+    assert!(added(&mut driver, &cluster).is_empty());
+    // The state of partition 1 could not be created at the first attempt.
+    change(&mut driver, PartitionsChange::Initialized([(topic, [0].into())].into())).unwrap();
+    change(&mut driver, PartitionsChange::NotInitialized).unwrap();
+    cluster.partition(topic, 2, &[1]);
+    assert_eq!(added(&mut driver, &cluster), [2]);
+}
+
+#[test]
 fn the_subscriptions_of_a_group_are_limited() {
     let mut driver = coordinator(1);
     let codes = ["a", "b", "c"].map(|member| {

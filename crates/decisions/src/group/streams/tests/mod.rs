@@ -5,6 +5,7 @@ mod members;
 mod offsets;
 mod random;
 mod records;
+mod static_members;
 mod topologies;
 
 use crate::group::streams::{StreamsHeartbeat, StreamsRequest, StreamsStatus};
