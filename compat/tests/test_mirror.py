@@ -9,17 +9,15 @@ from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from harness import KAFKA, Cluster, wait_for_value, wait_until
 from harness.batches import COMPRESSION, decode_batches
 from harness.keystores import PASSWORD, KeyStores
+from harness.offsets import EARLIEST, all_offsets, offsets
 from harness.settings import QUICK_GROUPS, REPLICATED, broker_sessions, write_properties
 from harness.zookeeper import ZooKeeperCluster
 from support.file_formats import assert_valid_files
 from support.mirror import (
     CODECS,
-    EARLIEST,
     Load,
     Mirror,
-    all_offsets,
     assert_same_records,
-    offsets,
     raise_leader_epochs,
     read_everything,
     read_with_librdkafka,

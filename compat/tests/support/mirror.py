@@ -13,10 +13,10 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer
 
 from harness import Process, ottla, run, wait_for_value, wait_until
 from harness.load import IMPATIENT
+from harness.offsets import all_offsets, offsets
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 ISOLATION_LEVELS = ["read_committed", "read_uncommitted"]
-EARLIEST, LATEST = -2, -1
 
 Record = collections.namedtuple("Record", "partition offset timestamp key value headers")
 
@@ -56,24 +56,6 @@ class Mirror(Process):
     def wait_until_stopped(self, partition):
         """Returns the reason."""
         return self.wait_for_log(rf"{partition} has stopped: (.*)\n")[1]
-
-
-def offsets(cluster, topic, which=LATEST):
-    """The first or the next offset of each partition whose leader answers."""
-    running = {broker.id: broker for broker in cluster.running_brokers()}
-    found = {}
-    for partition in cluster.partitions(topic):
-        if leader := running.get(partition.leader_id):
-            wanted = [dict(name=topic, partitions=[dict(partition_index=partition.partition_index, timestamp=which)])]
-            [result] = leader.call("ListOffsets", 2, replica_id=-1, topics=wanted).topics[0].partitions
-            if not result.error_code:
-                found[result.partition_index] = result.offset
-    return found
-
-
-def all_offsets(cluster, topic, which=LATEST):
-    count = len(cluster.partitions(topic))
-    return wait_until(lambda: len(found := offsets(cluster, topic, which)) == count and found, f"{topic} has leaders")
 
 
 def read_with_librdkafka(cluster, topic, isolation="read_committed"):
