@@ -11,12 +11,14 @@ class Client:
     """The base of `Node` and `Cluster`, which provide `bootstrap`, `address` and `env`."""
 
     bootstrap_option = "--bootstrap-server"
-    # An `ssl.SSLContext`, if the listener needs one.
+    # If the listener needs them: an `ssl.SSLContext`, settings of librdkafka, and a file with those of Java and tools.
     tls = None
+    client_settings = {}
+    client_properties = None
 
     def client_config(self, more=None):
         """The configuration of a producer, consumer or admin client of confluent-kafka."""
-        return {"bootstrap.servers": self.bootstrap} | (more or {})
+        return {"bootstrap.servers": self.bootstrap} | self.client_settings | (more or {})
 
     def kcat(self, *args, input=None):
         """Runs kcat, and returns its output."""
@@ -46,7 +48,8 @@ class Client:
         args = arguments(*command)
         # Only this tool wants the option after its subcommand.
         position = 2 if args[0] == "cluster" else 1
-        return [*args[:position], self.bootstrap_option, self.bootstrap, *args[position:]]
+        config = ["--command-config", self.client_properties] if self.client_properties else []
+        return [*args[:position], self.bootstrap_option, self.bootstrap, *config, *args[position:]]
 
     def call(self, api, version, /, **fields):
         """Sends one request on a new connection, and returns the response."""

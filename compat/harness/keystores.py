@@ -3,9 +3,12 @@
 import ssl
 
 from .process import run
+from .settings import write_properties
 
 PASSWORD = "store-password"
 SUFFIXES = {"PEM": "pem", "PKCS12": "p12", "JKS": "jks"}
+# The listeners of a `Cluster` keep their names, but require TLS with client certificates.
+TLS_LISTENERS = {"listener.security.protocol.map": "CONTROLLER:SSL,PLAINTEXT:SSL", "ssl.client.auth": "required"}
 
 
 class KeyStores:
@@ -57,6 +60,15 @@ class KeyStores:
         context.load_verify_locations(self.dir / "ca.pem")
         context.load_cert_chain(self.dir / "client.crt", self.dir / "client.key")
         return context
+
+    def give_to_clients(self, *targets):
+        """Makes `call`, `tool` and `client_config` of these nodes or clusters use TLS."""
+        protocol = {"security.protocol": "SSL"}
+        properties = write_properties(self.dir / "client.properties", self.java("client") | protocol)
+        for target in targets:
+            target.tls = self.context()
+            target.client_settings = self.librdkafka() | protocol
+            target.client_properties = properties
 
     def _run(self, *command):
         return run(*command, cwd=self.dir).stdout

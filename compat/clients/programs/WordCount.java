@@ -18,6 +18,11 @@ public class WordCount {
             "auto.offset.reset", "earliest", StreamsConfig.GROUP_PROTOCOL_CONFIG, arguments[4]));
         if (arguments[4].equals("classic")) properties.put("session.timeout.ms", 6000);
         properties.put(StreamsConfig.PROCESSING_GUARANTEE_CONFIG, arguments[3]);
+        if (System.getenv("CLIENT_PROPERTIES") != null) {
+            try (var file = new java.io.FileReader(System.getenv("CLIENT_PROPERTIES"))) {
+                properties.load(file);
+            }
+        }
         StreamsBuilder builder = new StreamsBuilder();
         builder.<String, String>stream("text").flatMapValues(line -> List.of(line.split(" "))).groupBy((key, word) -> word, Grouped.as("word"))
             .count(Materialized.<String, Long>as(Stores.inMemoryKeyValueStore("store")).withValueSerde(Serdes.Long()))

@@ -4,7 +4,7 @@ import contextlib
 import itertools
 
 from harness import KAFKA, Cluster, Node, matrix, ottla, run
-from harness.keystores import PASSWORD
+from harness.keystores import PASSWORD, TLS_LISTENERS
 from harness.settings import QUICK_GROUPS, REPLICATED, write_properties
 
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
@@ -39,9 +39,8 @@ def secured_broker(protocol, settings, wrapper=()):
 
 
 def tls_cluster(stores, brokers, controller):
-    """Its listeners keep their names, but require TLS with client certificates."""
-    tls = {"listener.security.protocol.map": "CONTROLLER:SSL,PLAINTEXT:SSL", "ssl.client.auth": "required"}
-    cluster = Cluster(brokers, controller, QUICK_GROUPS | REPLICATED | tls, {"inter.broker.listener.name": "PLAINTEXT"})
+    settings = QUICK_GROUPS | REPLICATED | TLS_LISTENERS
+    cluster = Cluster(brokers, controller, settings, {"inter.broker.listener.name": "PLAINTEXT"})
     for node in cluster.nodes:
         node.settings |= stores.java("broker", "PEM" if node.kind == "ottla" else "PKCS12")
         node.env = tls_env(stores, "kcat")
