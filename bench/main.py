@@ -42,6 +42,8 @@ SIZES = {
     "schemas": (100_000, 20, "schemas in a large registry"),
     "records": (1_000_000, 200, "records that a search reads"),
     "requests": (2_000, 8, "requests to the registry, or TLS handshakes, for one figure"),
+    "minutes": (60.0, 0.2, "length of the soak test"),
+    "kill_seconds": (180, 5, "time between two kills in the soak test"),
 }
 
 

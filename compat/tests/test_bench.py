@@ -14,6 +14,7 @@ NEEDS = dict(
     maintenance=["kafka"],
     mirror=["kafka"],
     outages=["root", "ip"],
+    soak=["kafka", "openssl"],
     startup=["go"],
     tiered=["weed"],
     tls=["openssl"],
