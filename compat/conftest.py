@@ -65,6 +65,9 @@ def pytest_addoption(parser):
     group.addoption("--keep", action="store_true", help="keep the directories and logs of all nodes")
     group.addoption("--bootstrap", metavar="HOST:PORT", help="a running broker for test_clients.py")
     group.addoption("--packages", type=Path, help="the output of scripts/release, for test_packages.py")
+    group.addoption(
+        "--previous", default="64993031", metavar="COMMIT_OR_PROGRAM", help="the earlier build for test_upgrade.py"
+    )
     group.addoption("--record", action="store_true", help="store the instruction counts of test_hot_path.py")
     group.addoption("--seed", type=int, help="the seed of tests with random faults")
 

@@ -24,7 +24,10 @@ jobs:
     timeout-minutes: ${{ inputs.all && 360 || 90 }}
     steps:
       - uses: actions/checkout@v5
-        with: { persist-credentials: false }
+        with:
+          persist-credentials: false
+          # The slow test of upgrades builds an earlier commit, so it needs the whole history.
+          fetch-depth: ${{ inputs.all && '0' || '1' }}
       - uses: actions/setup-java@v5
         with: { distribution: temurin, java-version: 17 }
       - uses: actions/setup-go@v6

@@ -11,7 +11,8 @@ from .process import run
 TOOLS = USER_CACHE / "ottla-tools"
 os.environ["PATH"] += f":/usr/sbin:/sbin:{TOOLS}-cargo-deny/bin:{TOOLS}-weed/bin:{TOOLS}-helm/bin"
 
-# Shell commands that succeed if the prerequisite is there. Also, `deb:NAME` stands for any Debian package.
+# Shell commands that succeed if the prerequisite is there. Also, `deb:NAME` stands for any Debian package, and
+# `commit:NAME` for a commit, which a shallow clone may lack.
 PROBES = {
     "root": "test $(id -u) = 0",
     "user-namespaces": "unshare --map-root-user --net --mount true",
@@ -57,6 +58,8 @@ def _provide(name):
 def _is_present(name):
     if name.startswith("deb:"):
         probe = f"dpkg-query -s {name.removeprefix('deb:')} | grep -q 'ok installed'"
+    elif name.startswith("commit:"):
+        probe = f"git cat-file -e '{name.removeprefix('commit:')}^{{commit}}'"
     else:
         probe = PROBES.get(name, f"command -v {name}")
     return run("sh -c", [probe], check=False, cwd=ROOT).returncode == 0
