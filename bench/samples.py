@@ -19,6 +19,9 @@ LATENCY = "Latency of acks=all, ms"
 # Growth counts if it exceeds both a share of the earlier value, and the noise of that kind of figure.
 TOLERANCE = 0.1
 NOISE = {MEMORY: 2, DESCRIPTORS: 10, THREADS: 3, DISK: 10, FILES: 20}
+# A node lets the allocator keep 64 MiB of freed memory (crates/node/src/background/memory.rs). So its memory can rise
+# to about this many MB without a leak.
+MEMORY_WITHOUT_LEAK = 75
 
 
 class Samples:
@@ -115,6 +118,8 @@ def file_sizes(directory):
 def keeps_growing(title, thirds):
     """A single step, as when a buffer grows, is no leak. A leak adds a good part of its total in each third."""
     first, second, third = thirds
+    if title == MEMORY and third < MEMORY_WITHOUT_LEAK:
+        return False
     growth = third - first
     return growth > max(TOLERANCE * first, NOISE[title]) and min(second - first, third - second) > growth / 5
 
