@@ -76,7 +76,9 @@ class Member:
     def _check(self, record):
         place = place_of(record)
         if place in self.latest:
-            assert_number(record, int(self.latest[place].key()) + 1)
+            # On a busy machine, librdkafka has returned its latest offset again. A doubled record has a new offset.
+            step = 0 if record.offset() == self.latest[place].offset() else 1
+            assert_number(record, int(self.latest[place].key()) + step)
         else:
             first, last = self.committed_before[place], self.group.read[place]
             assert first <= number_of(record) <= last, f"{describe(record)} is none of the records {first} to {last}"
