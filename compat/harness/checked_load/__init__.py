@@ -73,6 +73,8 @@ class CheckedLoad:
         for protocol in "classic", "consumer":
             group = Group(protocol, [writer.topic for writer in self.numbered])
             self.readers += [Member(config, group), Member(config, group)]
+        for writer in self.numbered:
+            writer.readers = [reader for reader in self.readers if (writer.topic, 0) in reader.progress]
         self._errors = []
         self._threads = {}
         self._stopping = set()
@@ -83,7 +85,7 @@ class CheckedLoad:
             # On a busy machine, the start of Kafka Streams takes longer than a stall may.
             self._start(self.word_count)
             self._wait(lambda: self.word_count.progress["rounds"], "Kafka Streams has started", 4 * STALL_TIMEOUT)
-            self._start(*self.numbered, self.table, *self.readers)
+            self._start(*self.readers, *self.numbered, self.table)
             on_failure.pop_all()
         return self
 

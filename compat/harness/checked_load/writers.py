@@ -11,6 +11,7 @@ from .records import ABORTED, PARTITIONS, counters, describe, place_of, scan, va
 
 ROUND_SECONDS = 0.05
 MAX_CATCH_UP_SECONDS = 3
+MAX_LAG_SECONDS = 30
 # A producer never gives up a record, so each one must arrive.
 PRODUCER = {"enable.idempotence": True, "message.timeout.ms": 0, "queue.buffering.max.messages": 0}
 
@@ -23,6 +24,7 @@ class Writer:
         self.topic = topic
         self.rate = rate / len(PARTITIONS)
         self.written_until = 0
+        self.readers = []
         self.progress = counters(topic)
         # Seconds from sending to the acknowledgement, for the latest records.
         self.latencies = collections.deque(maxlen=100_000)
@@ -41,7 +43,8 @@ class Writer:
         # A late round writes more. Otherwise the use of disks would depend on how busy the machine is.
         start = max(self.written_until, time.monotonic() - MAX_CATCH_UP_SECONDS)
         self.written_until = end = time.monotonic() + ROUND_SECONDS
-        for number in itertools.islice(numbers, int(end * self.rate) - int(start * self.rate)):
+        count = 0 if self._is_too_far_ahead() else int(end * self.rate) - int(start * self.rate)
+        for number in itertools.islice(numbers, count):
             for partition in PARTITIONS:
                 self.send(producer, partition, number)
         producer.poll(0)
@@ -50,6 +53,11 @@ class Writer:
 
     def send(self, producer, partition, number):
         producer.produce(self.topic, value_of(self.topic, partition, number), str(number), partition)
+
+    def _is_too_far_ahead(self):
+        """On a busy machine, retention would otherwise delete records before slow readers get to them."""
+        lags = (count - reader.progress[place] for place, count in self.progress.items() for reader in self.readers)
+        return max(lags, default=0) > MAX_LAG_SECONDS * self.rate
 
     def _acknowledged(self, error, record):
         assert not error, f"a write to {self.topic} has failed: {error}"
