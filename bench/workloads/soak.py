@@ -47,6 +47,8 @@ def bench_cluster(bench):
     with Samples(cluster.nodes, tier, load.plain.latencies, output, max(1, options.minutes * 60 / SAMPLES)) as samples:
         samples.footer = [f"{peer.version}. Dashed lines are kills; {label_of(survivor)} was never killed."]
         moves = disturb(cluster, load, samples, survivor, options)
+    # Not in each round, because the topics are nearly empty after the writers have paused.
+    assert moves, "`ottla balance` has moved nothing"
     counts = {"records checked": load.finish(), "kills": len(samples.kills), "replicas moved by `ottla balance`": moves}
     bench.record("Ottla", {name: f"{count:,}" for name, count in counts.items()} | latency_figures(samples))
     judge_growth(bench, samples, survivor)
@@ -100,9 +102,7 @@ def unbalance_and_balance(cluster, ids):
     cluster.wait_until_in_sync()
     cluster.tool("balance --execute", timeout=300)
     cluster.wait_until_in_sync()
-    moved = sum(count for id, count in replicas().items() if id not in ids)
-    assert moved, "`ottla balance` has moved nothing"
-    return moved
+    return sum(count for id, count in replicas().items() if id not in ids)
 
 
 def latency_figures(samples):
