@@ -24,6 +24,11 @@ public class WordCount {
             storeKind = Stores.persistentKeyValueStore("store");
         }
         properties.put(StreamsConfig.PROCESSING_GUARANTEE_CONFIG, arguments[3]);
+        if (System.getenv("CLIENT_PROPERTIES") != null) {
+            try (var file = new java.io.FileReader(System.getenv("CLIENT_PROPERTIES"))) {
+                properties.load(file);
+            }
+        }
         StreamsBuilder builder = new StreamsBuilder();
         builder.<String, String>stream("text").flatMapValues(line -> List.of(line.split(" "))).groupBy((key, word) -> word, Grouped.as("word"))
             .count(Materialized.<String, Long>as(storeKind).withValueSerde(Serdes.Long()))
