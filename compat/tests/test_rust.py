@@ -1,5 +1,8 @@
 """Rust tests that need surroundings which `cargo test` cannot give them, and other builds of the workspace."""
 
+import os
+import tomllib
+
 import pytest
 
 from harness import ROOT, Kafka, Node, ottla, run
@@ -82,6 +85,18 @@ def test_clippy_accepts_other_features(features):
 def test_clippy_accepts_the_simulated_builds(cfg):
     command = f"clippy -p ottla --no-default-features --test {cfg} -- -D warnings"
     cargo(command, CARGO_TARGET_DIR=TARGET / cfg, RUSTFLAGS=f"--cfg={cfg}")
+
+
+@pytest.mark.slow
+@pytest.mark.needs("micromamba")
+def test_the_oldest_supported_rust_builds_the_workspace():
+    version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["rust-version"]
+    target = TARGET / f"rust-{version}"
+    if not (target / "toolchain/bin/cargo").exists():
+        run("micromamba create -qy -c conda-forge -p", [target / "toolchain", f"rust={version}"])
+    env = dict(PATH=f"{target}/toolchain/bin:{os.environ['PATH']}", CARGO_TARGET_DIR=target, CARGO_INCREMENTAL=0)
+    assert f"cargo {version}." in cargo("--version", **env)
+    cargo("build --workspace --locked --features ottla/s3", **env)
 
 
 @pytest.mark.slow
