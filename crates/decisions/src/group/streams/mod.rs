@@ -91,7 +91,7 @@ struct SoftState {
     identity: Arc<()>,
     /// Members that have reported other tasks than they are assigned, with the time of that report.
     out_of_step: BTreeMap<CompactString, Uptime>,
-    /// What members have last reported about their state stores. It is only shown to tools.
+    /// The last report of each member about its state stores. It is only shown to tools.
     task_offsets: BTreeMap<CompactString, TaskOffsets>,
     settings: Option<(SettingsSource, Settings)>,
     hashes: TopicHashes,
