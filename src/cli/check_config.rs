@@ -1,8 +1,10 @@
 //! `ottla --check-config`: says what a start would do with each setting. It creates no file and opens no port.
 
 use ottla_config::providers::expand;
-use ottla_config::verdict::Verdict;
-use ottla_config::{BrokerConfig, ConfigError, Properties};
+use ottla_config::verdict::{Verdict, shown};
+use ottla_config::{BrokerConfig, Properties};
+use ottla_node::broker::check_security;
+use ottla_security::jaas_file;
 use ottla_system::print_line;
 use ottla_tier::settings::Settings as TierSettings;
 use ottla_tools::config_providers;
@@ -11,11 +13,13 @@ use std::error::Error;
 /// Prints a line for each key. Valid values are left out, because they may be secret. Fails if a node would not start.
 pub fn run(given: &Properties) -> Result<(), Box<dyn Error>> {
     let given = expand(given, config_providers::open)?;
-    let config = BrokerConfig::from_properties(&given);
-    let tier = config.as_ref().map_or(Ok(None), TierSettings::read);
+    let whole = read_as_at_a_start(given.clone()).map_err(|error| error.to_string());
     let mut refused = 0;
     for name in given.keys() {
-        let verdict = Verdict::with_value(name, &given);
+        let verdict = match (Verdict::with_value(name, &given), &whole) {
+            (Verdict::Honoured, Err(error)) if is_about(error, name) => Verdict::Refused(error.clone()),
+            (verdict, _) => verdict,
+        };
         refused += usize::from(matches!(verdict, Verdict::Refused(_)));
         let text = match verdict {
             Verdict::Honoured => "honoured".into(),
@@ -23,28 +27,36 @@ pub fn run(given: &Properties) -> Result<(), Box<dyn Error>> {
             Verdict::Refused(reason) => format!("refused. {}.", reason.trim_end_matches('.')),
             Verdict::Unknown(Some(meant)) => format!("unknown, so it is ignored. Did you mean {meant}?"),
             Verdict::Unknown(None) => "unknown, so it is ignored.".into(),
-            Verdict::OfTier => match &tier {
+            Verdict::OfTier => match &whole {
                 Ok(Some(tier)) if tier.ignored.contains(name) => "no meaning here. It tunes a Java plugin.".into(),
                 Ok(Some(_)) => "honoured".into(),
-                Ok(None) if config.is_ok() => "no meaning here. Tiered storage is off.".into(),
-                Ok(None) | Err(_) => "not checked, because of the error below.".into(),
+                Ok(None) => "no meaning here. Tiered storage is off.".into(),
+                Err(_) => "not checked, because of the error below.".into(),
             },
         };
-        print_line(format!("{name}: {text}"));
+        print_line(format!("{}: {text}", shown(name)));
     }
     if refused > 0 {
         return Err(format!("a node would not start, because {refused} setting(s) are refused").into());
     }
-    let whole = config.and_then(|config| tier.and_then(|_| check_addresses(&config)));
     whole.map_err(|error| format!("a node would not start: {error}"))?;
-    print_line("The configuration is valid. Key stores, logins, ports and log dirs are checked only at a start.");
+    print_line("The configuration is valid. Ports, log dirs and logins to other nodes are checked only at a start.");
     Ok(())
 }
 
-fn check_addresses(config: &BrokerConfig) -> Result<(), ConfigError> {
+/// Returns the settings of tiered storage, if it is on.
+fn read_as_at_a_start(mut given: Properties) -> Result<Option<TierSettings>, Box<dyn Error>> {
+    jaas_file::add_to(&mut given)?;
+    let config = BrokerConfig::from_properties(&given)?;
     config.http_endpoint()?;
     if !config.registry_endpoints()?.is_empty() {
         config.registry_login()?;
     }
-    Ok(())
+    let tier = TierSettings::read(&config)?;
+    check_security(&config)?;
+    Ok(tier)
+}
+
+fn is_about(error: &str, key: &str) -> bool {
+    error.contains(&format!("for configuration {key}:")) || error.starts_with(&format!("{key}: "))
 }

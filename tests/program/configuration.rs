@@ -1,9 +1,12 @@
 //! Each setting is honoured, has no meaning here, or is refused, and the program says which.
 
+use crate::support::client::Client;
 use crate::support::terminal::Terminal;
-use crate::support::{Start, TestFolder};
+use crate::support::{Start, TestFolder, users};
+use ottla_messages::api_versions_request::ApiVersionsRequest;
+use ottla_messages::api_versions_response::ApiVersionsResponse;
 use std::fs;
-use std::io::{BufRead, BufReader};
+use std::io::{self, BufRead, BufReader};
 use std::process::Command;
 
 /// The exit code of `ottla --check-config` for a file with this text, and all that it prints.
@@ -25,50 +28,57 @@ fn check(text: &str) -> (Option<i32>, String) {
 #[test]
 fn check_config_has_a_verdict_for_each_key() {
     let tier = "ottla.remote.storage.url=file:///tier";
-    for (setting, others, verdict, code) in [
-        ("queued.max.requests=7", "", "honoured", 0),
-        ("ottla.log.format=text", "", "honoured", 0),
-        ("listener.name.a.plain.sasl.jaas.config=secret", "", "honoured", 0),
-        ("ssl.keymanager.algorithm=PKIX", "", "honoured", 0),
-        ("num.io.threads=8", "", "no meaning here. Ottla has no such pool", 0),
+    let acls = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    // PREFIX stands for that of the only listener.
+    let valid = [
+        ("queued.max.requests=7", "", "honoured"),
+        ("ottla.log.format=text", "", "honoured"),
+        ("PREFIX.plain.sasl.jaas.config=secret+", "", "honoured"),
+        ("ssl.keymanager.algorithm=PKIX", "", "honoured"),
         (
-            "listener.name.a.num.partitions=2",
-            "",
-            "no meaning here. It cannot be set for a single listener",
-            0,
+            "early.start.listeners=C",
+            "controller.listener.names=C\nlisteners=PLAINTEXT://:1,C://:2",
+            "honoured",
         ),
+        ("num.io.threads=8", "", "no meaning here. Ottla has no such pool"),
+        ("PREFIX.num.partitions=x", "", "no meaning here. It cannot"),
+        ("listener.name.other.ssl.client.auth=required", "", "no meaning here"),
+        ("remote.log.reader.max.pending.tasks=5", "", "no meaning here"),
         (
             "num.partition=2",
             "",
             "unknown, so it is ignored. Did you mean num.partitions?",
-            0,
         ),
-        ("listener.name.a.ssl.client.aut=required", "", "unknown", 0),
-        ("num.partitions=x", "", "refused. Invalid value x", 1),
+        ("PREFIX.ssl.client.aut=required", "", "unknown"),
         (
-            "ssl.provider=BCFIPS",
-            "num.partitions=x",
-            "refused. Ottla has its own TLS library",
-            1,
+            "config.providers.f.param.allowed.path=/",
+            "MIIEvQIBADANBgkqsecret+0BAQEFAASC",
+            "unknown",
         ),
-        (
-            "listener.name.a.principal.builder.class=org.apache.kafka.Mine",
-            "",
-            "refused. Ottla cannot run Java",
-            1,
-        ),
-        ("node.id=1", "broker.id=2", "honoured", 1),
-        ("rsm.config.key.prefix=a", tier, "honoured", 0),
-        ("rsm.config.fetch.chunk.cache.size=1", tier, "no meaning here", 0),
-        ("rsm.config.encryption.enabled=true", tier, "not checked", 1),
-    ] {
-        let (status, said) = check(&format!("{setting}\n{others}"));
-        let key = setting.split('=').next().unwrap();
-        assert!(
-            said.contains(&format!("{key}: {verdict}")) && !said.contains("secret"),
-            "{setting}: {said}"
-        );
-        assert_eq!(status, Some(code), "{setting}: {said}");
+        ("rsm.config.key.prefix=a", tier, "honoured"),
+        ("rsm.config.fetch.chunk.cache.size=1", tier, "no meaning here"),
+    ];
+    let invalid = [
+        ("num.partitions=x", "", "refused. Invalid value x"),
+        ("ssl.provider=BCFIPS", "num.partitions=x", "refused. Ottla has its own"),
+        ("PREFIX.principal.builder.class=org.apache.kafka.A", "", "refused"),
+        ("PREFIX.plain.ssl.client.auth=required", "", "refused. It cannot"),
+        ("PREFIX.PLAIN.sasl.jaas.config=secret+", "", "refused. Listeners and"),
+        ("authorizer.class.name=com.example.Mine", "", "refused"),
+        ("super.users=admin", acls, "refused"),
+        ("remote.log.reader.max.pending.tasks=5", tier, "refused"),
+        ("node.id=1", "broker.id=2", "honoured"),
+        ("listeners=SSL://:1", "inter.broker.listener.name=SSL", "honoured"),
+        ("rsm.config.encryption.enabled=true", tier, "not checked"),
+    ];
+    for (code, cases) in [(0, &valid[..]), (1, &invalid)] {
+        for (setting, others, verdict) in cases {
+            let setting = setting.replace("PREFIX", "listener.name.plaintext");
+            let (status, said) = check(&format!("{setting}\n{others}"));
+            let line = format!("{}: {verdict}", setting.split('=').next().unwrap());
+            assert!(said.contains(&line) && !said.contains("secret+"), "{said}");
+            assert_eq!(status, Some(code), "{setting}: {said}");
+        }
     }
 }
 
@@ -78,7 +88,7 @@ fn a_start_fails_for_a_refused_key_and_warns_of_one_without_meaning() {
     let start = || Start::on(folder.path());
     for (key, value) in [
         ("security.providers", "com.example.Fips"),
-        ("remote.log.reader.max.pending.tasks", "5"),
+        ("listener.name.PLAINTEXT.max.connections", "5"),
         ("listener.name.plaintext.ssl.protocol", "TLSv1.1"),
         ("replica.selector.class", "com.example.Nearest"),
     ] {
@@ -94,6 +104,37 @@ fn a_start_fails_for_a_refused_key_and_warns_of_one_without_meaning() {
         .start();
     let (_, log) = broker.stop();
     assert!(log.contains("--check-config says why: num.io.threads\n"), "{log}");
+}
+
+#[test]
+fn a_listener_may_have_its_own_limit_for_logins() {
+    let folder = TestFolder::make();
+    let key = "listener.name.sasl_plaintext.sasl.server.max.receive.size";
+    for (limit, is_answered) in [("5", false), ("500", true)] {
+        let broker = users::broker(folder.path()).set(key, limit).start();
+        let mut client = Client::connect(broker.address()).unwrap();
+        let answer: io::Result<ApiVersionsResponse> = client.call(0, &ApiVersionsRequest::default());
+        assert_eq!(answer.is_ok(), is_answered, "{limit}");
+        broker.stop();
+    }
+}
+
+#[test]
+fn the_default_lag_of_copies_cannot_be_raised_above_the_local_retention() {
+    let folder = TestFolder::make();
+    let broker = Start::on(folder.path()).set("log.local.retention.ms", "1000").start();
+    let mut client = Client::connect(broker.address()).unwrap();
+    let mut set = |lag| client.set_config(4, "1", "log.remote.copy.lag.ms", lag).unwrap();
+    assert_ne!(set("1001"), 0);
+    assert_eq!(set("1000"), 0);
+}
+
+#[test]
+fn a_start_that_takes_too_long_is_given_up() {
+    let folder = TestFolder::make();
+    let start = Start::on(folder.path()).set("server.max.startup.time.ms", "0");
+    let said = start.try_start().err().expect("it does not start");
+    assert!(said.contains("server.max.startup.time.ms=0"), "{said}");
 }
 
 #[test]

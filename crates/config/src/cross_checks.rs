@@ -4,7 +4,7 @@ use crate::broker::{BrokerConfig, RACK_AWARE_SELECTOR};
 use crate::error::ConfigError;
 use crate::key::ValueType;
 use crate::verdict::Verdict;
-use crate::{group, keys, listener, topic, voters};
+use crate::{group, keys, listener, topic, verdict, voters};
 use std::collections::BTreeSet;
 
 type Checked = Result<(), ConfigError>;
@@ -350,7 +350,7 @@ fn replica_selector(config: &BrokerConfig) -> Checked {
 
 fn refused_keys(config: &BrokerConfig) -> Checked {
     config.verdicts().try_for_each(|(name, verdict)| match verdict {
-        Verdict::Refused(reason) => Err(ConfigError::value(name, &config.given[name], &reason)),
+        Verdict::Refused(reason) => Err(verdict::refusal(name, &config.given, &reason)),
         _ => Ok(()),
     })
 }

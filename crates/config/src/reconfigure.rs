@@ -165,7 +165,7 @@ fn local_retention(to: &BrokerConfig) -> Result<(), ConfigError> {
         let part = (local.as_str(), logs.long(&format!("local.{name}")));
         topic::check_local_limit(part, (whole.as_str(), logs.long(name)))?;
     }
-    Ok(())
+    topic::copy_lags("log.", &logs)
 }
 
 /// Listeners may be added and removed, but an advertised one must stay, and an open one keeps its protocol and its

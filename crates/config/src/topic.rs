@@ -256,20 +256,7 @@ fn remote_storage(broker: &BrokerConfig, values: &Values) -> Result<(), ConfigEr
     }
     local_limit("local.retention.bytes", "retention.bytes", values)?;
     local_limit("local.retention.ms", "retention.ms", values)?;
-    let topic = TopicConfig::from_values(values);
-    for (unit, lag, local) in [
-        ("bytes", topic.remote_copy_lag_bytes, topic.local_retention_bytes),
-        ("ms", topic.remote_copy_lag_ms, topic.local_retention_ms),
-    ] {
-        if (0..lag).contains(&local) {
-            let reason = format!("Value must not exceed local.retention.{unit} (effective value: {local})");
-            return Err(ConfigError::value(
-                &format!("remote.copy.lag.{unit}"),
-                &lag.to_string(),
-                &reason,
-            ));
-        }
-    }
+    copy_lags("", values)?;
     let differs = |local: &str, whole: &str| {
         let limit = values.long(local);
         limit != -2 && limit != values.long(whole)
@@ -283,6 +270,25 @@ fn remote_storage(broker: &BrokerConfig, values: &Values) -> Result<(), ConfigEr
                 "When `remote.log.copy.disable` is set to true, the `{local}` and `{whole}` must be set to the \
                  identical value because there will be no more logs copied to the remote storage."
             )));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a copy does not have to wait for longer than its segment is kept. `prefix` is that of the keys' names.
+pub(super) fn copy_lags(prefix: &str, values: &Values) -> Result<(), ConfigError> {
+    let topic = TopicConfig::from_values(values);
+    for (unit, lag, local) in [
+        ("bytes", topic.remote_copy_lag_bytes, topic.local_retention_bytes),
+        ("ms", topic.remote_copy_lag_ms, topic.local_retention_ms),
+    ] {
+        if (0..lag).contains(&local) {
+            let reason = format!("Value must not exceed {prefix}local.retention.{unit} (effective value: {local})");
+            return Err(ConfigError::value(
+                &format!("{prefix}remote.copy.lag.{unit}"),
+                &lag.to_string(),
+                &reason,
+            ));
         }
     }
     Ok(())

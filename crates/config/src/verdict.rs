@@ -1,19 +1,34 @@
-//! What becomes of each setting of a node: for `ottla --check-config`, and for the warnings and errors of a start.
+//! Judges each setting of a node, for `ottla --check-config` and for the warnings and errors of a start.
 
+use crate::broker::{HTTP_NAME, REMOTE_STORAGE_URL};
+use crate::implicit::CONTROLLER_LISTENER;
 use crate::key::{Key, Support};
-use crate::{BrokerConfig, Properties, keys};
+use crate::{BrokerConfig, ConfigError, Properties, keys, registry, value};
 
-/// Beginnings of the keys that a listener may have with its prefix.
-const OF_LISTENERS: [&str; 8] = [
-    "ssl.",
-    "ottla.ssl.",
-    "sasl.",
-    "principal.builder.class",
-    "max.connections",
-    "max.connection.creation.rate",
+/// Beginnings of the keys that a SASL mechanism of a listener may have with its prefix.
+const OF_MECHANISMS: [&str; 7] = [
     "connections.max.reauth.ms",
-    "num.network.threads",
+    "sasl.client.",
+    "sasl.jaas.",
+    "sasl.kerberos.service.",
+    "sasl.login.",
+    "sasl.oauthbearer.",
+    "sasl.server.callback.",
 ];
+/// Beginnings of the further keys that a listener may have with its prefix.
+const OF_LISTENERS: [&str; 8] = [
+    "max.connection",
+    "num.network.threads",
+    "ottla.ssl.",
+    "principal.builder.class",
+    "sasl.enabled.",
+    "sasl.kerberos.",
+    "sasl.server.",
+    "ssl.",
+];
+const MECHANISMS: [&str; 5] = ["gssapi", "oauthbearer", "plain", "scram-sha-256", "scram-sha-512"];
+/// Endings of the keys of a config provider.
+const OF_PROVIDERS: [&str; 3] = [".class", ".param.allowed.paths", ".param.allowlist.pattern"];
 /// The keys that choose the prefixes of tiered storage's own settings.
 const TIER_PREFIXES: [&str; 2] = [
     "remote.log.storage.manager.impl.prefix",
@@ -34,50 +49,105 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// Judges the setting `name` by itself. `given` has its value.
+    /// Judges the setting `name` of `given`, but not whether its value is valid.
     pub fn of(name: &str, given: &Properties) -> Verdict {
+        let Some(key) = key_of(name) else {
+            return Verdict::without_key(name, given);
+        };
+        if let Some(verdict) = Verdict::of_prefix(name, key, given) {
+            return verdict;
+        }
+        let text = given.get(name).map_or("", |text| text.trim());
+        match key.support {
+            Support::Honoured => Verdict::Honoured,
+            Support::NoMeaning(reason) => Verdict::NoMeaning(reason),
+            Support::Refused(_, exempt) if key.is_default(text) || exempt.contains(&text) => Verdict::Honoured,
+            Support::Refused(..) if name == "early.start.listeners" && value::list(text) == controllers(given) => {
+                Verdict::Honoured
+            }
+            Support::Refused(..) if name.starts_with("remote.log.") && !is_tiered(given) => {
+                Verdict::NoMeaning("Tiered storage is off")
+            }
+            Support::Refused(reason, _) => Verdict::Refused(reason.into()),
+        }
+    }
+
+    /// Like `of`, but also refuses an invalid value.
+    pub fn with_value(name: &str, given: &Properties) -> Verdict {
+        let verdict = Verdict::of(name, given);
+        let is_parsed = |key: &&Key| verdict == Verdict::Honoured || key.name == name;
+        match key_of(name)
+            .filter(is_parsed)
+            .zip(given.get(name))
+            .map(|(key, text)| key.parse(text))
+        {
+            Some(Err(error)) => Verdict::Refused(error.to_string()),
+            _ => verdict,
+        }
+    }
+
+    fn without_key(name: &str, given: &Properties) -> Verdict {
         let prefix = |key| {
             given
                 .get(key)
                 .map(|text| text.trim())
                 .or(keys::broker(key)?.default_text())
         };
-        let Some(key) = key_of(name) else {
-            return if name.starts_with("config.providers.") {
-                Verdict::Honoured
-            } else if TIER_PREFIXES
-                .into_iter()
-                .filter_map(prefix)
-                .any(|prefix| name.starts_with(prefix))
-            {
-                Verdict::OfTier
-            } else if keys::dynamic_broker(name).is_some() {
-                Verdict::Honoured
-            } else {
-                let known = keys::broker_keys().chain(keys::own::OWN).map(|key| key.name);
-                Verdict::Unknown(keys::closest(name, known))
-            };
-        };
-        if key.name != name && !is_of_listeners(key) {
-            return Verdict::NoMeaning("It cannot be set for a single listener");
-        }
-        let text = given.get(name).map_or("", |text| text.trim());
-        match key.support {
-            Support::NoMeaning(reason) => Verdict::NoMeaning(reason),
-            Support::Refused(reason, exempt) if !key.is_default(text) && !exempt.contains(&text) => {
-                Verdict::Refused(reason.into())
-            }
-            Support::Honoured | Support::Refused(..) => Verdict::Honoured,
+        let is_of_provider =
+            name.starts_with("config.providers.") && OF_PROVIDERS.iter().any(|end| name.ends_with(end));
+        if is_of_provider || keys::dynamic_broker(name).is_some() {
+            Verdict::Honoured
+        } else if TIER_PREFIXES
+            .into_iter()
+            .filter_map(prefix)
+            .any(|prefix| name.starts_with(prefix))
+        {
+            Verdict::OfTier
+        } else {
+            let known = keys::broker_keys().chain(keys::own::OWN).map(|key| key.name);
+            Verdict::Unknown(keys::closest(name, known))
         }
     }
 
-    /// Like `of`, but also refuses an invalid value.
-    pub fn with_value(name: &str, given: &Properties) -> Verdict {
-        let parsed = key_of(name).zip(given.get(name)).map(|(key, text)| key.parse(text));
-        match (Verdict::of(name, given), parsed) {
-            (Verdict::Honoured | Verdict::NoMeaning(_), Some(Err(error))) => Verdict::Refused(error.to_string()),
-            (verdict, _) => verdict,
+    /// `None` if the key is read with the prefix that it has. Kafka ignores a key with a wrong prefix, and so may serve
+    /// clients that were meant to be refused.
+    fn of_prefix(name: &str, key: &Key, given: &Properties) -> Option<Verdict> {
+        let is_among = |starts: &[&str]| starts.iter().any(|start| key.name.starts_with(start));
+        let prefix = name
+            .strip_prefix("listener.name.")
+            .and_then(|rest| rest.strip_suffix(key.name));
+        let mut parts = prefix.unwrap_or_default().split_terminator('.');
+        let (listener, mechanism) = (parts.next(), parts.next());
+        if key.name == "sasl.jaas.config" && mechanism.is_none() {
+            return Some(Verdict::NoMeaning(
+                "A node reads only listener.name.NAME.MECHANISM.sasl.jaas.config",
+            ));
         }
+        let listener = listener?;
+        if !is_among(&OF_MECHANISMS) && !is_among(&OF_LISTENERS) || key.name.starts_with("max.connections.per.ip") {
+            return Some(Verdict::NoMeaning("It cannot be set for a single listener"));
+        }
+        if !has_listener(listener, given) {
+            return Some(Verdict::NoMeaning("This node has no listener with that name"));
+        }
+        let reason = if prefix.is_some_and(|prefix| prefix.contains(char::is_uppercase)) {
+            "Listeners and mechanisms must be in lower case in a key"
+        } else if mechanism.is_some_and(|name| !MECHANISMS.contains(&name) || !is_among(&OF_MECHANISMS)) {
+            "It cannot be set for that SASL mechanism"
+        } else {
+            return None;
+        };
+        Some(Verdict::Refused(reason.into()))
+    }
+}
+
+/// The name of an unknown key for a message. A private key whose lines are not joined turns into such keys.
+pub fn shown(name: &str) -> &str {
+    let is_base64 = name.len() >= 20 && name.chars().all(|c| c.is_ascii_alphanumeric() || "+/".contains(c));
+    if is_base64 {
+        "(a line that looks like a secret)"
+    } else {
+        name
     }
 }
 
@@ -90,7 +160,7 @@ impl BrokerConfig {
     pub fn unknown_keys(&self) -> Vec<String> {
         let unknown = self.verdicts().filter_map(|(name, verdict)| match verdict {
             Verdict::Unknown(Some(meant)) => Some(format!("{name} (did you mean {meant}?)")),
-            Verdict::Unknown(None) => Some(name.clone()),
+            Verdict::Unknown(None) => Some(shown(name).into()),
             _ => None,
         });
         unknown.collect()
@@ -109,16 +179,39 @@ impl BrokerConfig {
     }
 }
 
+/// The error for a refused setting. The value of a password is left out.
+pub(crate) fn refusal(name: &str, given: &Properties, reason: &str) -> ConfigError {
+    let is_secret = key_of(name).is_some_and(Key::is_sensitive);
+    ConfigError::value(name, if is_secret { "[hidden]" } else { &given[name] }, reason)
+}
+
 /// Finds the key of a setting, which may have the prefix of a listener, or of a listener and a SASL mechanism.
 fn key_of(name: &str) -> Option<&'static Key> {
     let find = |name| keys::broker(name).or_else(|| keys::own(name));
     let Some(prefixed) = name.strip_prefix("listener.name.") else {
         return find(name);
     };
-    let mut endings = prefixed.match_indices('.').map(|(at, _)| &prefixed[at + 1..]);
-    endings.find_map(find)
+    let endings = prefixed.match_indices('.').map(|(at, _)| &prefixed[at + 1..]);
+    endings.take(2).find_map(find)
 }
 
-fn is_of_listeners(key: &Key) -> bool {
-    !key.name.starts_with("max.connections.per.ip") && OF_LISTENERS.iter().any(|start| key.name.starts_with(start))
+/// Whether the node opens this listener or connects to it.
+fn has_listener(name: &str, given: &Properties) -> bool {
+    let opened = given.get("listeners").map_or("PLAINTEXT", String::as_str).split(',');
+    let opened = opened.map(|listener| listener.split(':').next().unwrap_or_default().trim());
+    let is_same = |other: &str| other.eq_ignore_ascii_case(name);
+    opened.chain([HTTP_NAME, registry::LISTENER_NAME]).any(is_same)
+        || controllers(given).iter().any(|other| is_same(other))
+}
+
+fn controllers(given: &Properties) -> Vec<String> {
+    let names = given.get("controller.listener.names");
+    value::list(names.map_or(CONTROLLER_LISTENER, |names| names.trim()))
+}
+
+fn is_tiered(given: &Properties) -> bool {
+    let switch = given.get("remote.log.storage.system.enable");
+    switch.map_or(given.contains_key(REMOTE_STORAGE_URL), |text| {
+        text.trim().eq_ignore_ascii_case("true")
+    })
 }

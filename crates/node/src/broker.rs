@@ -68,6 +68,7 @@ use crate::session::logins::Logins;
 use crate::session::memory::RequestMemory;
 use crate::session::request_times::RequestTimes;
 use crate::session::throttle::Usage;
+use crate::session::users;
 use crate::session::users::UserSources;
 use crate::telemetry::ClientMetrics;
 use ottla_client::peers::security::ConnectionSecurity;
@@ -407,6 +408,19 @@ fn refusal(refused: NotRegistered, config: &BrokerConfig, services: &Services) -
         _ => None,
     };
     NodeError::Registration(advice.unwrap_or_else(|| refused.to_string()))
+}
+
+/// Makes those checks of a start that need neither a port nor a log dir. It reads key stores, and asks identity
+/// providers for their keys.
+pub fn check_security(config: &BrokerConfig) -> Result<(), NodeError> {
+    Authorizer::wanted(config.given()).map_err(|error| NodeError::Security(error.into()))?;
+    for endpoint in config.listeners.iter().filter(|endpoint| endpoint.protocol.uses_sasl()) {
+        users::check(config, &endpoint.listener).map_err(NodeError::Security)?;
+    }
+    if config.http_listener().is_some() {
+        monitoring_listener::check_client_listener(config)?;
+    }
+    read_stores(config)
 }
 
 /// Whether a key store or trust store that the configuration file names cannot be read.

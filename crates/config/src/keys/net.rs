@@ -16,7 +16,7 @@ keys! { NET:
         "Security protocol between brokers; its name is the listener's when inter.broker.listener.name is not set.";
     "early.start.listeners" List = null, NamesOrNull, High, ReadOnly,
         "Listeners that may open before the authorizer is ready; without it, those of the controller.",
-        Refused("The listeners of a controller always open at once, and the others once the ACLs are loaded", &["CONTROLLER"]);
+        Refused("It may only repeat controller.listener.names, because other listeners always wait for the ACLs", &[]);
     "controller.listener.names" List = required, SomeNames, High, ReadOnly,
         "Names of the listeners that serve controllers; a broker uses the first to reach them.";
     "socket.send.buffer.bytes" Int = "102400", Any, High, ReadOnly,

@@ -48,7 +48,7 @@ keys! { OWN:
     "ottla.sasl.oauthbearer.unsecured.enable" Boolean = "false", Any, Low, ReadOnly,
         "Whether listeners without a validator accept unsigned OAUTHBEARER tokens, as Kafka's do; only for tests.";
     "super.users" String = "", Any, Medium, ReadOnly,
-        "Principals to which ACLs do not apply, separated by semicolons.";
+        "Principals to which ACLs do not apply, separated by semicolons; as in Kafka, a live change is stored but has no effect.";
     "allow.everyone.if.no.acl.found" String = "false", Any, Medium, ReadOnly,
         "Whether all users may use a resource that has no ACL.";
 }

@@ -8,7 +8,7 @@ const NO_RETRY: &str = "A failed request is repeated at a later login, and the k
 
 keys! { SECURITY:
     "authorizer.class.name" String = "", NonNull, Low, ReadOnly,
-        "Class of the authorizer; the standard one turns access control lists on.";
+        "Class of the authorizer; Kafka's StandardAuthorizer turns ACLs on, and other classes are refused.";
     "principal.builder.class" Class = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder", Any, Medium, PerBroker,
         "Class that makes a principal of a connection.",
         Refused(NO_JAVA, &[]);
@@ -71,7 +71,7 @@ keys! { SECURITY:
     "sasl.mechanism.inter.broker.protocol" String = "GSSAPI", Any, Medium, PerBroker,
         "SASL mechanism between brokers.";
     "sasl.jaas.config" Password = null, Any, Medium, PerBroker,
-        "Login of this node and users of its mechanisms, in JAAS notation.";
+        "Login of this node and users of a mechanism, in JAAS notation; it needs the prefix of a listener and a mechanism.";
     "sasl.client.callback.handler.class" Class = null, Any, Medium, ReadOnly,
         "Class of the client-side callback handler.",
         Refused(NO_JAVA, &[
@@ -82,7 +82,7 @@ keys! { SECURITY:
     "sasl.server.callback.handler.class" Class = null, Any, Medium, ReadOnly,
         "Class of the server-side callback handler; only Kafka's own are accepted.";
     "sasl.server.max.receive.size" Int = "524288", Any, Medium, ReadOnly,
-        "Largest message before authentication is complete.";
+        "Largest message before authentication is complete; unless it is set, Ottla allows 65536 bytes.";
     "sasl.login.callback.handler.class" Class = null, Any, Medium, ReadOnly,
         "Class of the login callback handler; only Kafka's own are accepted.";
     "sasl.login.class" Class = null, Any, Medium, ReadOnly,

@@ -15,6 +15,7 @@ use crate::net::listener::Listener;
 use crate::net::{connection_limits, listener};
 use crate::services::Services;
 use ottla_config::BrokerConfig;
+use ottla_config::listener::listener_key;
 use ottla_system as system;
 use ottla_system::{Container, JoinHandle, Turns, critical_task};
 use ottla_types::clock::milliseconds;
@@ -44,7 +45,6 @@ struct Open {
 struct Listeners {
     services: Arc<Services>,
     buffers: Arc<Buffers>,
-    limits: Limits,
     /// Index 0 is for the broker, and index 1 for the controller. They are separate, so that clients of the broker
     /// cannot use up the controller's connections and memory.
     quotas: [Arc<Quotas>; 2],
@@ -69,7 +69,6 @@ impl ListenerTask {
         let mut listeners = Listeners {
             services: services.clone(),
             buffers: Arc::new(Buffers::default()),
-            limits: limits(&config),
             quotas: quotas_of(&config, max).await.map(Quotas::new),
             budgets: [(); 2].map(|()| Budget::of(config.queued_max_request_bytes())),
             default_budgets: [(); 2].map(|()| system::memory_limit().map(DefaultBudgets::new).map(Arc::new)),
@@ -182,7 +181,7 @@ impl Listeners {
             authenticates,
             anywhere,
             container: self.container.clone(),
-            limits: self.limits,
+            limits: limits(&config, &name),
             quotas: self.quotas[usize::from(bound.controller)].clone(),
             budget: self.budgets[usize::from(bound.controller)].clone(),
             default_budgets: self.default_budgets[usize::from(bound.controller)].clone(),
@@ -233,17 +232,18 @@ async fn quotas_of(config: &BrokerConfig, max: usize) -> [Arc<connection_limits:
 /// megabyte, but real tokens are much smaller.
 const MAX_TOKEN_BYTES: usize = 64 << 10;
 
-/// The limits for each connection. They are read once, when the listeners start.
-fn limits(config: &BrokerConfig) -> Limits {
+/// The limits for each connection. They are read once, when the listener starts.
+fn limits(config: &BrokerConfig, listener: &str) -> Limits {
+    let key = "sasl.server.max.receive.size";
+    let is_set = config.given().contains_key(key) || config.given().contains_key(&listener_key(listener, key));
+    let before_login = config.listener_value(listener, key).ok().filter(|_| is_set);
     // A negative `connections.max.idle.ms` means no limit. It becomes about 49 days below, which timers can handle.
     let idle_ms = u64::try_from(config.connections_max_idle_ms()).unwrap_or(u64::MAX);
     Limits {
         largest_frame: usize::try_from(config.socket_request_max_bytes()).unwrap_or(0),
-        largest_before: if config.given().contains_key("sasl.server.max.receive.size") {
-            usize::try_from(config.values().int("sasl.server.max.receive.size")).unwrap_or(0)
-        } else {
-            MAX_TOKEN_BYTES
-        },
+        largest_before: before_login
+            .and_then(|size| size.as_number())
+            .map_or(MAX_TOKEN_BYTES, |size| size as usize),
         penalty: milliseconds(config.connection_failed_authentication_delay_ms()),
         idle: Duration::from_millis(idle_ms.min(u64::from(u32::MAX))),
     }

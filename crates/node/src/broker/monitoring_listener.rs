@@ -68,7 +68,7 @@ pub fn bind(config: &BrokerConfig, ports: &sockets::Ports) -> Result<Option<Http
 }
 
 /// Checks that the listener for the page exists, if one is named.
-fn check_client_listener(config: &BrokerConfig) -> Result<(), ConfigError> {
+pub(super) fn check_client_listener(config: &BrokerConfig) -> Result<(), ConfigError> {
     let Some(name) = config.http_client_listener().filter(|_| config.roles.broker) else {
         return Ok(());
     };
