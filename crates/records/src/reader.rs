@@ -52,8 +52,6 @@ impl<'a> Record<'a> {
 /// Fields of a record that validation needs. Keys and values are skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Skimmed {
-    /// The size of the record, without this field.
-    pub length: u32,
     pub attributes: i8,
     pub timestamp_delta: i64,
     pub offset_delta: i32,
@@ -65,7 +63,13 @@ pub struct Skimmed {
 /// Skips one record. Its length must be exact, because consumers rely on it.
 #[inline(always)]
 pub fn skim(source: &mut (impl Source + ?Sized)) -> Option<Skimmed> {
-    let length = u32::try_from(source.varint()?).ok()?;
+    skim_if(source, |_| true)
+}
+
+/// Reads no further than the length of the record, unless `fits` accepts that.
+#[inline(always)]
+fn skim_if(source: &mut (impl Source + ?Sized), mut fits: impl FnMut(u64) -> bool) -> Option<Skimmed> {
+    let length = u64::try_from(source.varint()?).ok().filter(|length| fits(*length))?;
     let start = source.taken();
     let attributes = source.byte()? as i8;
     let timestamp_delta = source.varlong()?;
@@ -81,9 +85,8 @@ pub fn skim(source: &mut (impl Source + ?Sized)) -> Option<Skimmed> {
         source.skip(usize::try_from(key).ok()?)?;
         skip_nullable(source)?;
     }
-    let whole = source.taken().wrapping_sub(start) == u64::from(length);
+    let whole = source.taken().wrapping_sub(start) == length;
     whole.then_some(Skimmed {
-        length,
         attributes,
         timestamp_delta,
         offset_delta,
@@ -92,19 +95,19 @@ pub fn skim(source: &mut (impl Source + ?Sized)) -> Option<Skimmed> {
     })
 }
 
-/// Like `skim`, for compressed batches. Most records are completely in the decompressed window, where reading them is
-/// faster.
-pub(crate) fn skim_stream(stream: &mut Stream<impl BufRead>) -> Option<Skimmed> {
+/// Like `skim_if`, for compressed batches. Most records are completely in the decompressed window, where reading them
+/// is faster.
+pub(crate) fn skim_stream(stream: &mut Stream<impl BufRead>, mut fits: impl FnMut(u64) -> bool) -> Option<Skimmed> {
     let window = stream.window()?;
     let mut rest = window;
-    match skim(&mut rest) {
+    match skim_if(&mut rest, &mut fits) {
         Some(record) => {
             let size = window.len() - rest.len();
             stream.consume(size);
             Some(record)
         }
         // The record crosses the end of the window, or is invalid. Read it piece by piece to find out.
-        None => skim(stream),
+        None => skim_if(stream, fits),
     }
 }
 
@@ -235,6 +238,14 @@ mod tests {
     }
 
     #[test]
+    fn a_record_that_does_not_fit_is_not_decompressed() {
+        let announces_63_bytes = [&[126][..], &[0; 63]].concat();
+        let mut stream = Stream::new(BufReader::with_capacity(8, &announces_63_bytes[..]));
+        assert_eq!(skim_stream(&mut stream, |length| length < 63), None);
+        assert_eq!(stream.taken(), 1);
+    }
+
+    #[test]
     fn record_validation_does_not_depend_on_buffer_boundaries() {
         let mut random = SeededRandom(0x9e37_79b9);
         let mut found = [0; 2];
@@ -246,7 +257,7 @@ mod tests {
             let stream = || Stream::new(BufReader::with_capacity(window, Decompressor(&bytes, fails)));
             let (mut quick, mut plain) = (stream(), stream());
             loop {
-                let judged = skim_stream(&mut quick);
+                let judged = skim_stream(&mut quick, |_| true);
                 let expected = skim(&mut plain);
                 assert_eq!(judged, expected, "round {round}, windows of {window}: {bytes:?}");
                 assert_eq!(

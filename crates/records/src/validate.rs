@@ -252,6 +252,13 @@ struct Check<'a> {
     max: u64,
 }
 
+/// What a single record must satisfy.
+enum RecordRule {
+    HasKey,
+    TimestampInRange,
+    HasCreateTime,
+}
+
 /// Result of reading all records.
 struct Walk {
     first_timestamp: Timestamp,
@@ -411,15 +418,17 @@ impl Check<'_> {
             Err(rejection) => return Some(Err(rejection)),
         };
         let mut stream = Stream::new(BufReader::with_capacity(WINDOW, plain.take(limit)));
-        let max = self.rules.max_decompressed_bytes;
-        let mut length = 0;
-        let next = || {
-            let record = skim_stream(&mut stream)?;
-            length = record.length;
-            (length <= max || self.origin != Origin::Client).then_some(record)
+        let max = match self.origin {
+            Origin::Client => u64::from(self.rules.max_decompressed_bytes),
+            _ => u64::MAX,
         };
-        let walk = self.walk_with(next, kind);
-        if walk.is_err() && length > max {
+        let mut length = 0;
+        let mut fits = |announced| {
+            length = announced;
+            length <= max
+        };
+        let walk = self.walk_with(|| skim_stream(&mut stream, &mut fits), kind);
+        if length > max {
             let message = format!("A record has {length} bytes, and max.decompressed.message.bytes is {max}");
             return Some(self.refuse(message));
         }
@@ -461,47 +470,66 @@ impl Check<'_> {
             }
             walk.max_timestamp = walk.max_timestamp.max(timestamp);
             walk.offsets_in_order &= record.offset_delta == index;
-            if let Some((code, message)) = self.check_rules(&record, timestamp, kind) {
+            if let Some(rule) = self.broken_rule(&record, timestamp) {
+                let sizes = (record.key_size, record.value_size);
+                let (code, message) = self.record_error(rule, record.offset_delta, timestamp, sizes, kind);
                 errors.push(code, index, message);
             }
         }
         errors.verdict().map(|()| walk)
     }
 
-    /// The error of one record, if any: a missing key in a compacted topic, or an invalid timestamp.
     #[inline(always)]
-    fn check_rules(&self, record: &Skimmed, timestamp: Timestamp, kind: &str) -> Option<(ErrorCode, String)> {
-        let offset = self
-            .batch
-            .header
-            .base_offset
-            .wrapping_add(i64::from(record.offset_delta));
-        if self.rules.compacted && record.key_size < 0 {
-            let message = format!(
-                "Compacted topic cannot accept message without key in topic partition {}",
-                self.partition
-            );
-            return Some((ErrorCode::InvalidRecord, message));
-        }
-        if self.origin == Origin::Client && !self.rules.log_append_time && timestamp != NO_TIMESTAMP {
-            let (before, after) = (self.rules.timestamp_before_max_ms, self.rules.timestamp_after_max_ms);
+    fn broken_rule(&self, record: &Skimmed, timestamp: Timestamp) -> Option<RecordRule> {
+        let rules = self.rules;
+        if rules.compacted && record.key_size < 0 {
+            Some(RecordRule::HasKey)
+        } else if self.origin == Origin::Client && !rules.log_append_time && timestamp != NO_TIMESTAMP {
             // Negative for a timestamp in the future.
             let age = self.now.wrapping_sub(timestamp);
-            return (age > before || age.wrapping_neg() > after).then(|| {
-                let (first, last) = (self.now.wrapping_sub(before), self.now.wrapping_add(after));
+            let is_outside = age > rules.timestamp_before_max_ms || age.wrapping_neg() > rules.timestamp_after_max_ms;
+            is_outside.then_some(RecordRule::TimestampInRange)
+        } else {
+            (self.batch.header.is_log_append_time()).then_some(RecordRule::HasCreateTime)
+        }
+    }
+
+    /// It is not inlined and takes plain numbers, so that valid records do not pay for the messages.
+    #[cold]
+    #[inline(never)]
+    fn record_error(
+        &self,
+        rule: RecordRule,
+        offset_delta: i32,
+        timestamp: Timestamp,
+        (key, value): (i32, i32),
+        kind: &str,
+    ) -> (ErrorCode, String) {
+        let offset = (self.batch.header.base_offset).wrapping_add(i64::from(offset_delta));
+        match rule {
+            RecordRule::HasKey => {
+                let message = format!(
+                    "Compacted topic cannot accept message without key in topic partition {}",
+                    self.partition
+                );
+                (ErrorCode::InvalidRecord, message)
+            }
+            RecordRule::TimestampInRange => {
+                let first = self.now.wrapping_sub(self.rules.timestamp_before_max_ms);
+                let last = self.now.wrapping_add(self.rules.timestamp_after_max_ms);
                 let message = format!(
                     "Timestamp {timestamp} of message with offset {offset} is out of range. The timestamp should be within [{first}, {last}]"
                 );
                 (ErrorCode::InvalidTimestamp, message)
-            });
+            }
+            RecordRule::HasCreateTime => {
+                let (key, value) = (key.max(0), value.max(0));
+                let message = format!(
+                    "Invalid timestamp type in message {kind}(offset={offset}, timestamp={timestamp}, key={key} bytes, value={value} bytes). Producer should not set timestamp type to LogAppendTime."
+                );
+                (ErrorCode::InvalidTimestamp, message)
+            }
         }
-        self.batch.header.is_log_append_time().then(|| {
-            let (key, value) = (record.key_size.max(0), record.value_size.max(0));
-            let message = format!(
-                "Invalid timestamp type in message {kind}(offset={offset}, timestamp={timestamp}, key={key} bytes, value={value} bytes). Producer should not set timestamp type to LogAppendTime."
-            );
-            (ErrorCode::InvalidTimestamp, message)
-        })
     }
 
     fn fault(&self, fault: RecordFault) -> Rejection {
