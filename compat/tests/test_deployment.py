@@ -273,7 +273,8 @@ def test_all_lines_of_the_log_have_one_format(enter):
 @pytest.mark.needs("user-namespaces")
 def test_memory_mode_takes_a_temporary_folder_if_shared_memory_is_small(enter):
     node = Node(flags="--memory --port $port")
-    # As in Docker. The mount may hide the directory of the test, and the other places may be in memory, too.
+    # As in Docker. The other places may be in memory, too. The mounts may hide the program, so it is opened first.
     mounts = "for place in /dev/shm /run /tmp; do mount -t tmpfs -o size=64m none $place; done"
-    node.wrapper = ["unshare", "-Urm", "sh", "-ec", mounts + '; TMPDIR=/var/tmp exec "$@"', "sh"]
+    script = f'exec 3<"$1"; shift; {mounts}; TMPDIR=/var/tmp exec /proc/self/fd/3 "$@"'
+    node.wrapper = ["unshare", "-Urm", "sh", "-ec", script, "sh"]
     enter(node).wait_for_log("the data is in the temporary folder /var/tmp/.*--shm-size")

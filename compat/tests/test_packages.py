@@ -131,7 +131,8 @@ def test_deb_and_archive_have_every_tool_under_kafkas_name(packages):
     sections = "".join(re.findall(r" commands:\n(?:.+\n)+", help_of("./ottla")))
     tools = set(re.findall(r"(?m)^  ([a-z0-9-]+) ", sections))
     assert "topics" in tools
-    for tool in tools - {"balance", "completions", "decommission", "doctor", "help", "partitions", "restore", "search"}:
+    ours = {"balance", "completions", "decommission", "doctor", "help", "mirror", "partitions", "restore", "search"}
+    for tool in tools - ours:
         for link in f"deb/usr/bin/kafka-{tool}.sh", f"./kafka-{tool}.sh", f"./kafka-{tool}":
             assert help_of(link) == help_of(f"./ottla kafka-{tool}")
 
