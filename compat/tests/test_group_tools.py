@@ -159,6 +159,7 @@ def deletions():
 STEPS = [lists, descriptions, resets, offset_deletions, group_configs, other_tools, descriptions, deletions, lists]
 
 
+@pytest.mark.slow
 @pytest.mark.needs("kafka")
 @pytest.mark.parametrize("step", range(len(STEPS)), ids=[step.__name__ for step in STEPS])
 def test_tools_print_the_same_as_on_kafka(transcripts, step):

@@ -45,6 +45,7 @@ def test_step_takes_at_most_3_percent_more_instructions_than_recorded(counts, st
     assert 0 < counts[step] <= limit * expected, "If that is worth it, use --record and say why in the commit."
 
 
+@pytest.mark.slow
 def test_idle_partitions_add_at_most_3_percent_to_a_fetch_session():
     # This program is not optimized, so only the ratio means anything.
     run("cargo build -q --example hot-path-session", cwd=ROOT)

@@ -232,6 +232,7 @@ class Load(threading.Thread):
         assert offset >= acknowledged, f"{log} has {offset} of {acknowledged} acknowledged records"
 
 
+@pytest.mark.slow
 def test_crashes_lose_no_record(cluster, proxy, store):
     durable = {"min.insync.replicas": 2}
     small = cluster.topic([1, 2, 3], [2, 3, 1], [3, 1, 2], configs={"internal.segment.bytes": 50_000} | durable)

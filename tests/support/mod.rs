@@ -342,7 +342,7 @@ impl Drop for Broker {
     }
 }
 
-/// The length of a repetitive test. A plain `cargo test` runs a `short` sample, and `scripts/test` the `long` form.
+/// The length of a repetitive test. `cargo test` runs a `short` sample, and `scripts/test --all` the `long` form.
 pub fn scale<T>(short: T, long: T) -> T {
     std::env::var_os("OTTLA_LONG_TESTS").map_or(short, |_| long)
 }
