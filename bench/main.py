@@ -91,7 +91,7 @@ def prepare(options):
     _, open_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (open_files, open_files))
     # A node keeps the other files for its logs and its controller.
-    options.connections = min(options.connections, open_files * 6 // 10)
+    options.connections = min(options.connections, open_files // 2)
 
 
 def measure(name, workload, options, directory):
