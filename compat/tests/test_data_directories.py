@@ -287,8 +287,8 @@ def compact_tables(node):
         text = dump_log("--deep-iteration --print-data-log", node.data.glob(f"{table}-0/*.log"))
         fields = "crc|position|size" if table == "packed" else "crc"
         lines = re.sub(rf" deleteHorizonMs: OptionalLong\[\d+\]| ({fields}): \d+", "", text).splitlines()
-        # Unlike Ottla and Kafka 4.3, Kafka 4.4 does not keep the last batch of a round if that is empty.
-        files[table] = [line for line in lines if node.kafka.release < "4.4" or " count: 0 " not in line]
+        # Unlike Ottla and Kafka 4.4, Kafka 4.3 keeps the last batch of a round if that is empty.
+        files[table] = [line for line in lines if node.kafka.release >= "4.4" or " count: 0 " not in line]
     return state, files
 
 
