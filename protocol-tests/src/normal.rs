@@ -150,8 +150,10 @@ impl Rules<'_> {
             "session_id" | "broker_epoch" => number > 0,
             "finalized_features_epoch" => number >= 0,
             name if self.of_metadata && OF_METADATA.contains(&name) => number > 0,
-            "producer_id" if let Some(known) = self.producer(number) => return json!(format!("<{known}>")),
-            "producer_id" => GIVE_PRODUCERS.contains(&self.message) && number >= 0,
+            "producer_id" => match self.producer(number) {
+                Some(known) => return json!(format!("<{known}>")),
+                None => GIVE_PRODUCERS.contains(&self.message) && number >= 0,
+            },
             "port" => number > 0,
             _ if self.message.ends_with("DelegationToken") && number > A_DAY_MS => {
                 let hours = (number - self.now + AN_HOUR_MS / 2).div_euclid(AN_HOUR_MS);
