@@ -16,6 +16,7 @@ fn main() {}
 #[cfg(not(schedules))]
 fn main() -> ExitCode {
     look_up_without_modules();
+    system::limit_arenas();
     let ended = match cli::parse(std::env::args_os()) {
         cli::Action::Start(options) => run::node(*options),
         cli::Action::Cluster(options) => local_cluster::run(*options),

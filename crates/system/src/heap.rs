@@ -12,6 +12,19 @@ pub fn held_memory() -> Option<usize> {
     Some(kibibytes << 10)
 }
 
+/// Lets threads share two of the allocator's arenas for each core, unless `MALLOC_ARENA_MAX` is set. Call this before
+/// threads start.
+///
+/// glibc would make eight for each core of the host. Each keeps some megabytes at its end that `give_back_memory`
+/// cannot release, and short-lived threads fill one after the other.
+pub fn limit_arenas() {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    if std::env::var_os("MALLOC_ARENA_MAX").is_none() {
+        // SAFETY: the call takes no pointer, and existing allocations stay as they are.
+        unsafe { libc::mallopt(libc::M_ARENA_MAX, 2 * crate::cores() as libc::c_int) };
+    }
+}
+
 /// Returns freed memory to the system. Threads that allocate memory may have to wait for some milliseconds.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 pub fn give_back_memory() {
