@@ -4,6 +4,7 @@
 //! `KEEP=1` keeps the folders, and `KAFKA_VERSION` selects the release of the controllers.
 
 use crate::remote_log::{first_high_watermark, observe};
+use crate::support::combined::eventually;
 use ottla_client::peers::connection::Connection;
 use ottla_config::BrokerConfig;
 use ottla_config::voters::Address;
@@ -309,6 +310,9 @@ async fn a_broker_can_follow_the_metadata_log_of_a_kafka_controller() {
     assert!(later.epoch > leader.epoch, "{later:?}");
 
     println!("from a snapshot, in small parts");
+    // Kafka writes snapshots in the background. The one at offset 0 comes from formatting, and is never sent.
+    let is_sent = |name: &String| !name.starts_with(&"0".repeat(20));
+    eventually(|| snapshots(&kafka.node().join("data")).into_iter().find(is_sent));
     let small = [("controller.quorum.fetch.snapshot.max.bytes", "512")];
     let second = Following::start(&b, &cluster_id, &small);
     let first = within(first_high_watermark(&second.handle())).await.unwrap();
