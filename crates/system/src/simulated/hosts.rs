@@ -206,8 +206,9 @@ impl<T> Future for Owned<T> {
 
 impl<T> Drop for Owned<T> {
     fn drop(&mut self) {
+        // First, because dropping may not return: on a dead host, a destructor that changes a file unwinds.
+        self.life.tasks.fetch_sub(1, Ordering::Relaxed);
         let task = self.task.take();
         self.life.act(|| drop(task));
-        self.life.tasks.fetch_sub(1, Ordering::Relaxed);
     }
 }
