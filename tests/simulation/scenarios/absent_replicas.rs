@@ -90,7 +90,7 @@ async fn backup_after_blackout(stage: &Stage) {
 }
 
 async fn prepare(stage: &Stage) -> Partition {
-    LONG.create().await;
+    stage.create(&LONG).await;
     stage.let_lead(3).await;
     stage.write(LONG.partition(0), 5).await;
     LONG.partition(0)

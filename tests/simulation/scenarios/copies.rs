@@ -28,7 +28,7 @@ pub const ALL: &[Scenario] = &[
 ];
 
 async fn copied_twice(stage: &Stage) {
-    LONG.create().await;
+    stage.create(&LONG).await;
     let mut clients = Clients::new(stage);
     clients.work().await;
     for broker in brokers() {

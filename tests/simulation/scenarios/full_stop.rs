@@ -36,7 +36,7 @@ const BUSY: Layout = Layout {
 };
 
 async fn full_stop(stage: &Stage) {
-    LONG.create().await;
+    stage.create(&LONG).await;
     let mut clients = Clients::new(stage);
     clients.work().await;
     if !random::once_in(5) {

@@ -407,7 +407,7 @@ async fn hole_is_not_skipped(stage: &Stage) {
 
 /// The active segment of a leader is damaged while its broker runs.
 async fn running_leader_is_damaged(stage: &Stage, how: fn(&Path) -> io::Result<()>) {
-    LONG.create().await;
+    stage.create(&LONG).await;
     let partition = LONG.partition(0);
     stage.let_lead(3).await;
     stage.write_sized(partition, 5, 1_000, TIMEOUT).await;
@@ -421,7 +421,7 @@ async fn running_leader_is_damaged(stage: &Stage, how: fn(&Path) -> io::Result<(
 
 /// The leader's latest batch is damaged before any follower has fetched it. No consumer reads the partition.
 async fn uncommitted_end_is_damaged(stage: &Stage, how: fn(&Path) -> io::Result<()>) {
-    LONG.create().await;
+    stage.create(&LONG).await;
     let partition = LONG.partition(0);
     stage.let_lead(2).await;
     stage.let_lead(3).await;
@@ -439,7 +439,7 @@ async fn uncommitted_end_is_damaged(stage: &Stage, how: fn(&Path) -> io::Result<
 
 /// The base offset of the leader's uncommitted batch is too high. A follower outside the ISR fetches it first.
 async fn late_follower_meets_wrong_offset(stage: &Stage) {
-    LONG.create().await;
+    stage.create(&LONG).await;
     let partition = LONG.partition(0);
     stage.let_lead(3).await;
     stage.write(partition, 3).await;
@@ -499,7 +499,7 @@ async fn leader_has_wrong_epoch_file(stage: &Stage) {
 /// A power failure must not bring back the doubtful offset of a log that was copied again. The replica would disown all later
 /// records, although it may be the only one that still has them.
 async fn repaired_log_stays_trusted(stage: &Stage) {
-    LONG.create().await;
+    stage.create(&LONG).await;
     let partition = LONG.partition(0);
     stage.write_sized(partition, 5, 1_000, TIMEOUT).await;
     stage.cluster.stop(2).await;
@@ -524,7 +524,8 @@ async fn share_group_meets_damage(stage: &Stage, how: fn(&Path) -> io::Result<()
     tokio::spawn(share_group.clone().stay_member(stopping));
     sleep(Duration::from_secs(5)).await;
     stage.let_lead(3).await;
-    stage.write(partition, 8).await;
+    // The first segment must have several batches.
+    stage.write_sized(partition, 8, 1_000, TIMEOUT).await;
     damage(stage, (3, partition), 0, how);
     if timeout(2 * TIMEOUT, share_group.drain(partition)).await.is_err() {
         stage.history.wrong("the share group never gets past the damage");
@@ -534,7 +535,7 @@ async fn share_group_meets_damage(stage: &Stage, how: fn(&Path) -> io::Result<()
 
 /// A follower copies a batch whose base offset is far too high. It must not take the records after it for a gap.
 async fn leader_gets_flipped_offset(stage: &Stage) {
-    LONG.create().await;
+    stage.create(&LONG).await;
     let partition = LONG.partition(0);
     stage.let_lead(3).await;
     stage.cluster.stop(1).await;
@@ -706,6 +707,8 @@ async fn interrupt_with_elections(stage: &Stage, duration: Duration) {
 /// Only a backup of the last leader is left. It serves once an administrator has given up the eligible replica.
 async fn unclean_election_of_a_backup(stage: &Stage) {
     let partition = NUMBERS.partition(0);
+    // A broker that registers late is not in the first ISR, and its backup would be empty.
+    stage.let_lead(3).await;
     stage.write(partition, 5).await;
     take_copy(3).await.expect("a copy");
     for broker in [1, 2, 3] {

@@ -358,7 +358,7 @@ async fn count_share_offsets(client: &mut Client, first: i32) -> usize {
 
 /// A follower is proposed for the ISR, and loses its records before the leader repeats that request.
 async fn isr_change_is_repeated(stage: &Stage) {
-    LONG.create().await;
+    stage.create(&LONG).await;
     let partition = LONG.partition(0);
     let is_complete = || end_of(1, &partition.to_string()) == Some(20);
     stage.let_lead(3).await;

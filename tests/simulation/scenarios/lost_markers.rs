@@ -1,7 +1,7 @@
 //! Scenarios about a single node that loses transaction markers. No marker that it writes again may have the wrong outcome.
 
 use crate::configs::{TOPIC, set_config};
-use crate::damage::Damage;
+use crate::damage::{Damage, segments};
 use crate::fault_model::Row;
 use crate::readers::read_all;
 use crate::repairs;
@@ -92,7 +92,9 @@ async fn commit_survives_in_one_partition(stage: &Stage) {
     stage.fail_in_turn([1]).await;
     stage.damage(Damage::MissingPartitions, 1, INTERNAL[1]);
     for partition in [PARTS.partition(1), PARTS.partition(2)] {
-        let log = stage.cluster.folder(1).join(format!("{partition}/{:020}.log", 0));
+        // The marker may have begun a new segment.
+        let files = segments(&stage.cluster.folder(1).join(partition.to_string()));
+        let log = files.ok().and_then(|mut files| files.pop()).expect("a segment");
         let bytes = std::fs::read(&log).expect("the folder of a node that does not run");
         let marker = batches(&bytes).last().expect("a marker").size();
         std::fs::write(log, &bytes[..bytes.len() - marker]).expect("the folder of a node that does not run");

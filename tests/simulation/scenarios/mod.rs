@@ -33,7 +33,7 @@ pub use outage::OUTAGE;
 use crate::admins::Admin;
 use crate::again;
 use crate::client::Client;
-use crate::cluster::{Cluster, Shape};
+use crate::cluster::{Cluster, Shape, brokers};
 use crate::committers::{Committer, committed};
 use crate::configs::{TOPIC, set_config};
 use crate::controllers::Voters;
@@ -42,8 +42,9 @@ use crate::fault_model::Row;
 use crate::history::History;
 use crate::readers::read_all;
 use crate::topics;
-use crate::topics::{NUMBERS, Partition};
+use crate::topics::{NUMBERS, Partition, Topic};
 use crate::writers::Writer;
+use ottla_messages::metadata_response::MetadataResponse;
 use ottla_system::simulated::disk;
 use ottla_system::simulated::hosts::HostId;
 use std::pin::Pin;
@@ -141,6 +142,9 @@ pub fn named(name: &str) -> Option<&'static Scenario> {
 impl Scenario {
     pub async fn play(&self, cluster: Arc<Cluster>, history: Arc<History>) {
         let stage = Stage { cluster, history };
+        for topic in topics::ALL {
+            stage.await_topic(topic).await;
+        }
         (self.tell)(&stage).await;
     }
 }
@@ -152,6 +156,23 @@ struct Stage {
 }
 
 impl Stage {
+    /// Creates a topic while all brokers run.
+    async fn create(&self, topic: &Topic) {
+        topic.create().await;
+        self.await_topic(topic).await;
+    }
+
+    /// Waits until all brokers know a new topic. Otherwise `let_lead` may ask one that does not, and overlook it.
+    async fn await_topic(&self, topic: &Topic) {
+        let mut client = Client::new("admin", topic.name);
+        for broker in brokers() {
+            let knows = |answer: MetadataResponse| answer.topics.iter().all(|topic| topic.error_code == 0);
+            while !client.metadata_of((*broker).into()).await.is_ok_and(knows) {
+                sleep(Duration::from_millis(10)).await;
+            }
+        }
+    }
+
     fn writer(&self, partition: Partition) -> Writer {
         Writer {
             name: format!("writer-{}", self.history.writers()),

@@ -62,7 +62,7 @@ async fn metadata_keeps_up_on_a_slow_disk(stage: &Stage) {
 
 /// All partitions move again and again, mostly from one replica to another one, while disks are slow and clients write.
 async fn replica_counts_change(stage: &Stage) {
-    LONG.create().await;
+    stage.create(&LONG).await;
     let mut clients = Clients::new(stage);
     clients.work().await;
     let topics = [&NUMBERS, &LATEST, &PARTS, &LONG].map(|topic| topic.name);

@@ -27,7 +27,7 @@ pub const OUTAGE: Scenario = scenario("site-loses-power", Row::A2, CLUSTER, |sta
 const OUTAGES: usize = 3;
 
 async fn site_loses_power(stage: &Stage) {
-    LONG.create().await;
+    stage.create(&LONG).await;
     let partitions = [&NUMBERS, &LATEST, &BRIEF, &LONG].map(|topic| topic.partition(0));
     let name = "t".into();
     let history = stage.history.clone();

@@ -199,7 +199,7 @@ async fn missing_logs(stage: &Stage) {
 /// All brokers lost the end of a log in which records had been deleted, and only one kept the new log start offset. So
 /// its log is empty. Meanwhile the others have used these offsets for new records.
 async fn start_above_leader(stage: &Stage) {
-    topics::LONG.create().await;
+    stage.create(&topics::LONG).await;
     let partition = topics::LONG.partition(0);
     stage.let_lead(1).await;
     stage.write(partition, 2).await;
@@ -221,7 +221,7 @@ async fn start_above_leader(stage: &Stage) {
 
 /// A power failure zeroes one page in the middle of the unflushed part of a replica.
 async fn lost_page(stage: &Stage) {
-    topics::LONG.create().await;
+    stage.create(&topics::LONG).await;
     let partition = topics::LONG.partition(0);
     stage.let_lead(1).await;
     stage.write(partition, 100).await;
@@ -239,7 +239,7 @@ async fn lost_page(stage: &Stage) {
 /// A replica has replaced a record that only it had. Then its power fails, and its disk still has the old record. Each
 /// record fills exactly one page, so the old record fits between its neighbours.
 async fn replaced_record(stage: &Stage) {
-    topics::LONG.create().await;
+    stage.create(&topics::LONG).await;
     let partition = topics::LONG.partition(0);
     let write = async |records, time_limit| stage.write_sized(partition, records, PAGE as usize, time_limit).await;
     stage.let_lead(3).await;
@@ -355,7 +355,7 @@ async fn old_copy(stage: &Stage, damage: Damage) {
 /// The last leader is restored from a copy that ends with records which only it had. The others have fewer, but committed
 /// ones in their place.
 async fn old_copy_with_uncommitted_end(stage: &Stage) {
-    topics::LONG.create().await;
+    stage.create(&topics::LONG).await;
     let partition = topics::LONG.partition(0);
     set_config(TOPIC, topics::LONG.name, "min.insync.replicas", "1").await;
     stage.let_lead(3).await;
@@ -425,7 +425,7 @@ async fn last_leader_lacks(stage: &Stage, damage: Damage) {
 
 /// All brokers lose power. Only the last leader, broker 3, had not flushed its latest records, and nothing shows that they are gone.
 async fn let_last_leader_lose_power(stage: &Stage) -> Partition {
-    topics::LONG.create().await;
+    stage.create(&topics::LONG).await;
     let partition = topics::LONG.partition(0);
     stage.let_lead(3).await;
     stage.write(partition, 10).await;
@@ -474,6 +474,8 @@ async fn last_leader_lost_power(stage: &Stage, is_harder: bool) {
 /// Only the copy of a move is left of a replica, and a power failure has taken one of its segments.
 async fn orphaned_copy_has_a_hole(stage: &Stage) {
     let partition = PARTS.partition(0);
+    // The cleaner would flush the manifest and the segments, and no power failure could take them then.
+    set_config(TOPIC, PARTS.name, "min.compaction.lag.ms", "600000").await;
     stage.write_sized(partition, 8, PARTS.largest, TIMEOUT).await;
     stage.let_lead(1).await;
     stage.fail_in_turn([3]).await;
@@ -521,7 +523,7 @@ async fn hole_is_not_copied(stage: &Stage) {
 
 /// The log is empty at a high offset when the power fails. A replica that was away still has records, but only deleted ones.
 async fn stale_replica_is_no_better(stage: &Stage) {
-    topics::LONG.create().await;
+    stage.create(&topics::LONG).await;
     let partition = topics::LONG.partition(0);
     stage.let_lead(3).await;
     stage.write(partition, 10).await;
@@ -538,7 +540,7 @@ async fn stale_replica_is_no_better(stage: &Stage) {
 
 /// A page in the middle of a segment is lost after a clean stop, so the start does not notice it. Then that replica leads.
 async fn flushed_page_lost(stage: &Stage) {
-    topics::LONG.create().await;
+    stage.create(&topics::LONG).await;
     let partition = topics::LONG.partition(0);
     stage.write(partition, 300).await;
     stage.cluster.stop(3).await;
@@ -556,7 +558,7 @@ async fn flushed_page_lost(stage: &Stage) {
 
 /// A follower is damaged after a clean stop. No client reads from it until both other replicas have lost their folders.
 async fn follower_has_unread_damage(stage: &Stage, damage: Damage) {
-    topics::LONG.create().await;
+    stage.create(&topics::LONG).await;
     let partition = topics::LONG.partition(0);
     stage.let_lead(1).await;
     stage.write(partition, 300).await;
@@ -656,7 +658,7 @@ async fn new_disk_with_old_id(stage: &Stage) {
 
 /// The last batch of a follower seems to have a leader epoch that does not exist yet.
 async fn flipped_epoch(stage: &Stage) {
-    topics::LONG.create().await;
+    stage.create(&topics::LONG).await;
     let partition = topics::LONG.partition(0);
     stage.let_lead(1).await;
     stage.write(partition, 5).await;

@@ -57,7 +57,7 @@ fn bytes_of(stage: &Stage, broker: HostId, partition: Partition) -> Vec<u8> {
 
 /// A consumer meets damage while only the leader has a record that was sent with `acks=1`.
 async fn damaged_leader_keeps_its_end(stage: &Stage) {
-    LONG.create().await;
+    stage.create(&LONG).await;
     let partition = LONG.partition(0);
     stage.let_lead(3).await;
     stage.write_sized(partition, 5, 1_000, TIMEOUT).await;

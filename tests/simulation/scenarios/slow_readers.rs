@@ -35,7 +35,7 @@ const BATCH_BYTES: usize = 300;
 /// While a response waits for its consumer, the broker finds damage, and copies the log from a replica that has compacted it.
 async fn log_is_copied_under_a_response(stage: &Stage) {
     let compacted = LATEST.partition(0);
-    LONG.create().await;
+    stage.create(&LONG).await;
     stage.let_lead(1).await;
     under_a_response(stage, async {
         let segment = stage.cluster.folder(1).join(compacted.to_string()).join(FIRST_SEGMENT);
@@ -50,7 +50,7 @@ async fn log_is_copied_under_a_response(stage: &Stage) {
 
 /// The same, but an unclean election makes the broker cut its log, and copy other records to the same place.
 async fn log_is_cut_under_a_response(stage: &Stage) {
-    LONG.create().await;
+    stage.create(&LONG).await;
     stage.let_lead(1).await;
     for topic in [LONG.name, LATEST.name] {
         set_config(TOPIC, topic, "min.insync.replicas", "1").await;
@@ -117,6 +117,8 @@ async fn search_outlasts_its_leader(stage: &Stage) {
         .await
         .expect("a connection");
     let life = stage.cluster.life(1).expect("a running broker");
+    // If other work were slow, too, the broker might not learn that it is a follower.
+    *life.slow_module.lock() = "api::list_offsets";
     life.slowness_ms.store(50_000, Ordering::Relaxed);
     let sent = connection.send(&request, 5, TIMEOUT).await.expect("a running broker");
     sleep(Duration::from_millis(100)).await;
