@@ -48,6 +48,8 @@ async fn two_return(stage: &Stage) {
                 .history
                 .wrong(format_args!("without broker {absent}, no log leads within 45 s"));
         }
+        // The preferred replica may take over now. As in Kafka, its high watermark lags until a follower has fetched.
+        sleep(Duration::from_secs(5)).await;
         stage.judge(partition).await;
         stage.expect_commit(round).await;
         stage.cluster.start(absent);

@@ -950,6 +950,8 @@ async fn first_batch_is_cut_off(stage: &Stage) {
     [2, 3].into_iter().for_each(|follower| net::cut(1, follower));
     let sending = async {
         let code = send_numbered(&mut client, 0).await;
+        // Broker 2 would still copy the batch if it did not know yet that it leads.
+        sleep(Duration::from_secs(1)).await;
         net::heal_all();
         code
     };

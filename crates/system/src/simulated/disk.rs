@@ -226,7 +226,8 @@ fn write(folder: &Path, changes: Survival) -> io::Result<()> {
         }
     }
     let flushed = DISKS.lock().folders.get(&inode).cloned().unwrap_or_default();
-    DISKS.lock().folders.insert(inode, written.names(&now, &flushed));
+    let names = written.names(&now, &flushed);
+    DISKS.lock().folders.insert(inode, names);
     Ok(())
 }
 
@@ -330,8 +331,11 @@ impl Loss {
             }
             left.insert(name.clone(), *entry);
         }
+        // So a name is never missing if a flushed file has taken it over.
+        let is_flushed = |entry: &Entry| DISKS.lock().files.contains_key(&entry.inode);
         for (name, entry) in flushed {
-            let is_removed = !now.values().any(|other| other.inode == entry.inode);
+            let is_replaced = now.get(name).is_some_and(is_flushed);
+            let is_removed = !is_replaced && !now.values().any(|other| other.inode == entry.inode);
             if is_removed && left.get(name) == Some(entry) && self.names.survives() {
                 left.remove(name);
             }
