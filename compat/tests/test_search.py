@@ -215,7 +215,7 @@ def test_search_follows_leaders_and_keeps_its_ends(java, enter, fault):
 
 @pytest.mark.slow
 def test_records_in_the_remote_tier_are_found(java, tmp_path):
-    cluster = LocalTierCluster(2, 1, tmp_path)
+    cluster = LocalTierCluster(["ottla"] * 2, "ottla", tmp_path)
     cluster.node(2).settings |= PAGE
     with cluster:
         log = cluster.partition(1, 2)
