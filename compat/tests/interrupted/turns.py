@@ -153,6 +153,9 @@ class TurnTakingCluster(Cluster):
         # Kafka takes a partition without a leader for a deleted one, and its transaction there never ends.
         if "Couldn't find leader endpoint for partitions" in log:
             raise KafkaBug
+        # At its start, Kafka completes a move that the controller has on record, even if the copy lacks records.
+        if re.search(r"abandoned future log .*logEndOffset=(\d+)\) and removing .*logEndOffset=(?!\1\))", log):
+            raise KafkaBug
         # Kafka does not start if a log is in both log dirs, whichever program was killed at the end of the move.
         self.may_end |= "Duplicate log directories for" in log
         alarm = re.search(f"({ALARMS}).*", log)
