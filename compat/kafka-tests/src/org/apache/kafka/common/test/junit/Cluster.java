@@ -274,7 +274,13 @@ public class Cluster implements ClusterInstance {
 
     @Override
     public void waitTopicDeletion(String topic) throws InterruptedException {
-        await("the end of topic " + topic, () -> !own().listTopics().names().get().contains(topic));
+        for (Node node : nodes.values()) {
+            if (node.broker && node.isRunning()) {
+                try (Admin admin = admin(Map.of("bootstrap.servers", "localhost:" + node.port))) {
+                    await("the end of topic " + topic, () -> !admin.listTopics().names().get().contains(topic));
+                }
+            }
+        }
     }
 
     /** Waits until every broker has fetched everything that the controller has written by now. */
