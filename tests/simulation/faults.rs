@@ -11,6 +11,7 @@ use crate::history::History;
 use crate::log_dirs;
 use crate::quorum_checks::QuorumChecks;
 use crate::run::Focus;
+use crate::topics::all_partitions;
 use crate::wiretap::{Delay, set_delay};
 use ottla_messages::Message;
 use ottla_messages::add_partitions_to_txn_request::AddPartitionsToTxnRequest;
@@ -213,8 +214,20 @@ impl Faults {
             self.history.fault(format_args!("an administrator stops {}", self.weak));
             self.cluster.stop(self.weak).await;
             // The final checks report it if this has not helped.
-            let _ = others().await;
+            let is_replaced = others().await.is_ok();
             self.cluster.start(self.weak);
+            if !is_replaced && self.keeps_records {
+                self.accept_losses().await;
+            }
+        }
+    }
+
+    /// If a change of `min.insync.replicas` has cleared the eligible replicas, nobody can replace that leader (row B1).
+    /// The final checks still expect all acknowledged records.
+    async fn accept_losses(&self) {
+        for partition in all_partitions() {
+            let mut admin = Admin::new(self.history.clone());
+            let _ = timeout(Duration::from_secs(5), admin.accept_loss(partition)).await;
         }
     }
 
