@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 
 /// This many seeds run twice, to check that a seed always gives the same events.
 const TWICE: u64 = 3;
+/// A scenario gets this many seeds to notice that its rule is switched off.
+const MAX_TIMINGS: u64 = 20;
 
 /// Rules in `ottla_types::rules` that can be switched off.
 const RULES: [&str; 10] = [
@@ -261,7 +263,9 @@ pub fn run_scenarios(is_chosen: impl Fn(&Scenario) -> bool, seeds: Range<u64>) -
 /// Plays the scenarios of `RULES_OF_SCENARIOS` without their rules. Returns how many of them did not notice.
 fn break_rules_of_scenarios() -> usize {
     let is_unnoticed = |(rule, scenario): &(&str, &str)| {
-        let is_unnoticed = run_alone(&["--scenario", scenario], Some(rule)).is_ok();
+        let passes = |seed: u64| run_alone(&["--scenario", scenario, "--seed", &seed.to_string()], Some(rule)).is_ok();
+        // Some scenarios need a race, which not every timing has.
+        let is_unnoticed = (1..=MAX_TIMINGS).all(passes);
         let not = if is_unnoticed { "NOT " } else { "" };
         println!("without {rule}: {not}noticed by scenario {scenario}");
         is_unnoticed

@@ -58,6 +58,7 @@ async fn follower_cannot_flush(stage: &Stage) {
     stage.cluster.stop(3).await;
     stage.write_sized(partition, 1, 200, TIMEOUT).await;
     let follower = stage.cluster.life(2).expect("a broker that runs");
+    *follower.slow_module.lock() = "background::failures";
     follower.slowness_ms.store(3_000, Ordering::Relaxed);
     disk::fail_disk(&stage.cluster.folder(2).join(partition.to_string())).expect("a log that works");
     if stage.write_sized(partition, 1, 200, Duration::from_secs(1)).await {
