@@ -69,6 +69,7 @@ pub fn run(scene: &Scene) {
 
 async fn live(partition: Arc<Partition>, ended: Arc<AtomicBool>) {
     let maker = CoordinatorFactory {
+        load_bytes: 1 << 20,
         machine: Box::new(Count::default),
         world: Box::new(|_| ()),
         compression: Compression::NONE,

@@ -39,8 +39,8 @@ pub mod quorum;
 #[cfg(not(schedules))]
 mod registry_host;
 pub mod replication;
-#[cfg(not(schedules))]
 pub mod reset_memory;
+#[cfg(not(schedules))]
 pub mod services;
 #[cfg(not(schedules))]
 mod session;
