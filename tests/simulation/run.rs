@@ -306,10 +306,7 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, scenario: Option<&Sc
     stop.send_replace(true);
     availability::check(&history).await;
     let Ok(transactions) = timeout(TIMEOUT, clients.end()).await else {
-        while let Some(Ok((name, _))) = clients.transactional.try_join_next() {
-            clients.busy.remove(&name);
-        }
-        let busy = &clients.busy;
+        let busy = clients.still_busy();
         history.waited_for(format_args!("{busy:?} still wait, long after all is well"));
         return Admin::new(history).describe().await;
     };
@@ -546,6 +543,14 @@ impl Clients {
             client.await;
             name
         }));
+    }
+
+    /// The names of the clients that have not ended.
+    fn still_busy(&mut self) -> &BTreeSet<String> {
+        while let Some(Ok((name, _))) = self.transactional.try_join_next() {
+            self.busy.remove(&name);
+        }
+        &self.busy
     }
 
     /// Waits for all clients, and returns the records of all transactions.
