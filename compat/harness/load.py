@@ -30,6 +30,12 @@ IMPATIENT = {
     "socket.connection.setup.timeout.ms": 2000,
     "socket.timeout.ms": 2000,
 }
+DESCRIPTIONS = [
+    "topics --describe",
+    "get-offsets",
+    "share-groups --describe --all-groups",
+    "share-groups --describe --all-groups --members --verbose",
+]
 
 
 class CoordinatorLoad:
@@ -38,8 +44,10 @@ class CoordinatorLoad:
     def __init__(self, cluster):
         for topic in TOPIC, QUEUE:
             cluster.create_topic(topic, f"--partitions {CLIENTS} --replication-factor 3")
+        self.cluster = cluster
         self.config = cluster.client_config(IMPATIENT)
         self.is_stopped = False
+        self.last_errors = {}
         self.times = {(kind, number): [] for kind in KINDS for number in range(CLIENTS)}
         self.threads = [threading.Thread(target=self._run, args=client, daemon=True) for client in self.times]
 
@@ -56,20 +64,35 @@ class CoordinatorLoad:
     def wait_for_successes(self, count):
         """Waits until each client has succeeded this often from now on."""
         for client, before in {client: len(times) for client, times in self.times.items()}.items():
-            wait_until(lambda: len(self.times[client]) >= before + count, f"{client} goes on")
+            try:
+                wait_until(lambda: len(self.times[client]) >= before + count, f"{client} goes on")
+            except TimeoutError as timeout:
+                timeout.add_note(self._describe())
+                raise
 
     def outages(self, since):
         """For each kind, the longest time in seconds in which one of its clients had no success."""
         return {kind: max(longest_gap(self.times[kind, n], since) for n in range(CLIENTS)) for kind in KINDS}
 
+    def _describe(self):
+        """Shows whether a partition, a group or a client has stopped."""
+        lines = [
+            f"{client}: {len(times)} successes, last error {self.last_errors.get(client)}"
+            for client, times in self.times.items()
+        ]
+        return "\n".join(lines + [self.cluster.tool(command, check=False) for command in DESCRIPTIONS])
+
     def _run(self, kind, number):
         while not self.is_stopped:
-            # After an error, a new client takes over.
-            with contextlib.suppress(KafkaException), KINDS[kind](self.config, number) as attempt:
-                while not self.is_stopped:
-                    if attempt():
-                        self.times[kind, number].append(time.monotonic())
-                    time.sleep(0.02)
+            try:
+                with KINDS[kind](self.config, number) as attempt:
+                    while not self.is_stopped:
+                        if attempt():
+                            self.times[kind, number].append(time.monotonic())
+                        time.sleep(0.02)
+            except KafkaException as error:
+                # A new client takes over. The exception itself would keep the old one alive.
+                self.last_errors[kind, number] = str(error)
 
 
 def longest_gap(times, since):
