@@ -30,20 +30,24 @@ fn content_of(folder: &Path) -> Result<Content, String> {
         .filter(|path| path.extension().is_some_and(|kind| kind == "log"))
         .collect();
     logs.sort();
-    // The records of these segments are deleted, and the files soon will be. A power failure may have damaged them, so
-    // they are skipped.
+    // Deleted records are skipped, because nobody repairs them after a power failure.
     let start = log_start(folder);
     let is_deleted = |next: &PathBuf| base_offset(next) <= start;
     let first = logs.iter().skip(1).take_while(|next| is_deleted(next)).count();
     let mut transactions = Transactions::default();
     for log in logs.into_iter().skip(first) {
         transactions.list(&std::fs::read(log.with_extension("txnindex")).unwrap_or_default());
+        transactions.listed.retain(|(_, marker), _| *marker >= start);
         let name = log.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         // The name of an empty segment also tells the log end offset.
         content.end = content.end.max(name.parse().unwrap_or(0));
         let bytes = std::fs::read(&log).map_err(|error| error.to_string())?;
-        let mut whole = 0;
-        for batch in batches(&bytes) {
+        let mut whole = if base_offset(&log) < start {
+            position_of(start, &bytes).unwrap_or(0)
+        } else {
+            0
+        };
+        for batch in batches(&bytes[whole..]) {
             // No checksum covers the base offset.
             if !batch.is_intact() || batch.header.base_offset < content.end {
                 return Err(format!("segment {name} has a damaged batch at byte {whole}"));
@@ -77,6 +81,14 @@ fn content_of(folder: &Path) -> Result<Content, String> {
         }
     }
     Ok(content)
+}
+
+/// The position of the intact batch that holds this offset. The bytes before it may be damaged.
+fn position_of(offset: i64, bytes: &[u8]) -> Option<usize> {
+    let holds = |batch: Batch<'_>| {
+        batch.is_intact() && batch.header.base_offset <= offset && offset < batch.header.next_offset()
+    };
+    (0..bytes.len()).find(|at| batches(&bytes[*at..]).next().is_some_and(holds))
 }
 
 /// Compares the transaction indexes of a replica with its batches. A consumer would notice a wrong entry only if that
