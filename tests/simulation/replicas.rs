@@ -30,7 +30,7 @@ fn content_of(folder: &Path) -> Result<Content, String> {
         .filter(|path| path.extension().is_some_and(|kind| kind == "log"))
         .collect();
     logs.sort();
-    // Deleted records are skipped, because nobody repairs them after a power failure.
+    // Deleted records are skipped, because a broker does not repair them after a power failure.
     let start = log_start(folder);
     let is_deleted = |next: &PathBuf| base_offset(next) <= start;
     let first = logs.iter().skip(1).take_while(|next| is_deleted(next)).count();
