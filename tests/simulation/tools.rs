@@ -3,7 +3,6 @@
 use crate::cluster::{PORT, brokers};
 use crate::history::History;
 use crate::readers::read_all;
-use crate::tier;
 use crate::topics::NUMBERS;
 use ottla_client::client::consumer::Consumer;
 use ottla_client::client::consumer::chunk::FetchedRecord;
@@ -88,10 +87,7 @@ impl Tools {
     }
 
     pub async fn produce(self: Arc<Self>, stop: watch::Receiver<bool>) {
-        // Local retention is shorter than a retry here. After a restart only a producer's last batch in the tier is
-        // known, so an earlier one would be written twice (docs/reference/limits.md).
-        let one_in_flight = tier::is_on().then_some(("max.in.flight.requests.per.connection", "1"));
-        let producer = producer(self.history.clone(), one_in_flight.as_slice());
+        let producer = producer(self.history.clone(), &[]);
         for number in (0..).take_while(|_| !*stop.borrow()) {
             send(&producer, number).await;
             sleep(Duration::from_millis(random::below(400))).await;

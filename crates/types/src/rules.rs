@@ -23,6 +23,8 @@ pub enum Rule {
     FenceProducers,
     /// Each transaction has its own epoch, so that a delayed request cannot affect the next transaction.
     BumpEpochs,
+    /// A producer snapshot has all remembered batches, so that their retries are recognized after a restart.
+    SnapshotAllBatches,
     /// A transaction is aborted after its timeout if the producer does not end it.
     EndAbandoned,
     /// A replica with missing or damaged records copies them again before it counts as in sync.

@@ -6,10 +6,10 @@
 //! So are the last five of earlier leader epochs. Java's producer goes on with a new leader while its requests to the
 //! old one are still unanswered, and retries those afterwards.
 
+mod snapshot;
 mod undo;
 
 use crate::log::verification::{Proof, Verifications};
-use crate::storage::producer_snapshot::ProducerEntry;
 use crate::storage::txn_index::AbortedTxn;
 use ottla_records::batch::Batch;
 use ottla_records::control::EndMarker;
@@ -114,7 +114,9 @@ impl Producer {
     }
 
     fn remember(&mut self, batch: BatchMetadata) {
-        let has_same_leader = |known: &&BatchMetadata| known.leader_epoch.or(batch.leader_epoch) == batch.leader_epoch;
+        // A batch from a snapshot may belong to an earlier leader epoch, so it does not count against the current one.
+        let has_same_leader =
+            |known: &&BatchMetadata| known.leader_epoch.is_some() && known.leader_epoch == batch.leader_epoch;
         if self.batches.iter().rev().take_while(has_same_leader).count() >= REMEMBERED {
             self.batches.remove(self.batches.len() - REMEMBERED);
         }
@@ -363,85 +365,11 @@ impl Producers {
         }
     }
 
-    pub fn to_snapshot(&self) -> Vec<ProducerEntry> {
-        let mut entries: Vec<ProducerEntry> = self.iter().map(|(id, producer)| entry(id, producer)).collect();
-        entries.sort_by_key(|entry| entry.producer_id);
-        entries
-    }
-
-    /// Restores the state from a snapshot. All producers count as active at `now` until `date_appends` corrects that.
-    pub fn from_snapshot(entries: &[ProducerEntry], now: Timestamp) -> Producers {
-        let mut producers = Producers::default();
-        for entry in entries {
-            let (id, producer) = producer(entry, now);
-            // If a snapshot lists a producer twice, only its last entry counts.
-            producers.end_without_marker(id);
-            if let Some(first) = producer.txn_first_offset {
-                producers.ongoing.insert(first, id);
-            }
-            producers.known.insert(id, Box::new(producer));
-        }
-        producers
-    }
-
     /// Keeps the epochs and sequence numbers. The time of such a producer's last marker stays unknown.
     pub fn forget_open_transactions(&mut self) {
         self.ongoing.clear();
         for producer in self.known.values_mut() {
             producer.txn_first_offset = None;
-        }
-    }
-
-    /// Estimates when each producer of a snapshot has last written, which the snapshot does not tell. Otherwise a
-    /// broker that restarts more often than `producer.id.expiration.ms` would never forget a producer. `written_by`
-    /// returns a time by which the record at an offset was in the log.
-    pub fn date_appends(&mut self, mut written_by: impl FnMut(Offset) -> Timestamp) {
-        for producer in self.known.values_mut() {
-            let latest = written_by(producer.last_offset()).max(producer.last_timestamp);
-            producer.last_append = producer.last_append.min(latest);
-        }
-    }
-
-    /// Whether a recently active producer has fewer than five remembered batches although it has written more.
-    /// `recent_ms` counts back from the latest timestamp of any producer.
-    pub fn wants_older(&self, recent_ms: i64) -> bool {
-        let latest = self
-            .known
-            .values()
-            .map(|producer| producer.last_timestamp)
-            .max()
-            .unwrap_or(0);
-        self.known.values().any(|producer| {
-            let more = producer
-                .batches
-                .front()
-                .is_some_and(|first| first.first_sequence() != 0);
-            let recent = latest.saturating_sub(producer.last_timestamp) <= recent_ms;
-            more && recent && producer.batches.len() < REMEMBERED
-        })
-    }
-
-    /// Adds batches that were written before a snapshot was taken. The snapshot holds only the last batch of each
-    /// producer. `headers` begins with the oldest.
-    pub fn remember_older(&mut self, headers: &[BatchHeader]) {
-        for header in headers.iter().rev() {
-            let Some(producer) = self.known.get_mut(&header.producer_id) else {
-                continue;
-            };
-            if let Some(last) = producer
-                .batches
-                .back_mut()
-                .filter(|last| last.last_offset == header.last_offset())
-            {
-                last.leader_epoch = Some(header.leader_epoch);
-            }
-            let older = producer
-                .batches
-                .front()
-                .is_some_and(|first| header.last_offset() < first.first_offset());
-            if older && producer.epoch == header.producer_epoch && producer.batches.len() < REMEMBERED {
-                producer.batches.push_front(BatchMetadata::of(header));
-            }
         }
     }
 }
@@ -598,37 +526,4 @@ fn check_sequence(change: &Change, header: &BatchHeader, rules: &ValidationRules
         "Out of order sequence number for producer {id} at offset {offset} in partition {}: {first} (incoming seq. number), {last} (current end sequence number)",
         rules.partition
     ))
-}
-
-fn entry(id: ProducerId, producer: &Producer) -> ProducerEntry {
-    let last = producer.batches.back();
-    ProducerEntry {
-        producer_id: id,
-        epoch: producer.epoch,
-        last_sequence: producer.last_sequence(),
-        last_offset: producer.last_offset(),
-        offset_delta: last.map_or(0, |batch| batch.offset_delta),
-        timestamp: producer.last_timestamp,
-        coordinator_epoch: producer.coordinator_epoch,
-        txn_first_offset: producer.txn_first_offset.unwrap_or(-1),
-    }
-}
-
-fn producer(entry: &ProducerEntry, now: Timestamp) -> (ProducerId, Producer) {
-    let last = BatchMetadata {
-        last_sequence: entry.last_sequence,
-        last_offset: entry.last_offset,
-        offset_delta: entry.offset_delta,
-        timestamp: entry.timestamp,
-        leader_epoch: None,
-    };
-    let producer = Producer {
-        epoch: entry.epoch,
-        batches: (entry.last_offset >= 0).then_some(last).into_iter().collect(),
-        last_timestamp: entry.timestamp,
-        coordinator_epoch: entry.coordinator_epoch,
-        txn_first_offset: (entry.txn_first_offset >= 0).then_some(entry.txn_first_offset),
-        last_append: now,
-    };
-    (entry.producer_id, producer)
 }

@@ -13,10 +13,10 @@ const VERSION: i16 = 1;
 /// Version, checksum and number of entries.
 const HEADER: usize = 10;
 const ENTRY: usize = 46;
-/// Enough for millions of producers. A larger file is damaged.
+/// Enough for a million producers with ten batches each. A larger file is damaged.
 pub const MAX_BYTES: u64 = 512 << 20;
 
-/// State of one producer, in Kafka's format.
+/// State of one producer after one of its batches, in Kafka's format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerEntry {
     pub producer_id: ProducerId,

@@ -254,13 +254,13 @@ impl Load<'_> {
         Ok(())
     }
 
-    /// Uses the modification times of the segments, because the timestamps of records are set by clients.
+    /// Uses the modification times of the segments, because the timestamps of records are set by clients. The first
+    /// segment also stands for batches that were deleted or are only in remote storage.
     fn date_appends(&self, producers: &mut Producers) {
-        let begins = self.segments.first().map_or(0, |first| first.base_offset);
         let mut modified = BTreeMap::new();
         producers.date_appends(|offset| {
             let index = segment_of(self.segments, offset);
-            let Some(segment) = self.segments.get(index).filter(|_| offset >= begins) else {
+            let Some(segment) = self.segments.get(index).filter(|_| offset >= 0) else {
                 return NO_TIMESTAMP;
             };
             *modified
@@ -317,7 +317,7 @@ impl Load<'_> {
         Ok(producers)
     }
 
-    /// A snapshot holds only the last batch of each producer. Up to four earlier ones are read from the log.
+    /// A snapshot of Kafka holds only the last batch of each producer. Up to four earlier ones are read from the log.
     fn remember_older(&self, producers: &mut Producers, snapshot: Offset) -> io::Result<()> {
         for look_back in LOOK_BACK {
             if !producers.wants_older(RECENT_MS) {

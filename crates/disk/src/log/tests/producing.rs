@@ -1,12 +1,14 @@
 //! Idempotent and transactional producers.
 
 use crate::log::producers::{Producers, ValidationRules, Verdict};
-use crate::log::tests::world::{NOW, World, batch, marker, produced, transactional};
+use crate::log::tests::world::{NOW, World, batch, batch_of, marker, produced, transactional};
 use crate::log::{AppendOptions, Proof, TxnProducer};
-use crate::storage::producer_snapshot::ProducerEntry;
+use crate::storage::producer_snapshot::{self, ProducerEntry};
 use ottla_records::batch::Batch;
+use ottla_records::build::BatchSpec;
 use ottla_records::retain;
 use ottla_types::ErrorCode;
+use std::ops::Range;
 use std::time::{Duration, UNIX_EPOCH};
 
 #[test]
@@ -89,6 +91,76 @@ fn duplicates_of_the_last_five_batches_are_detected_after_a_restart_or_crash() {
         assert!(world.append(&produced(5, 0, 6)).is_err(), "clean: {clean}");
         assert_eq!(world.append(&produced(5, 0, 12)).unwrap().first_offset, 12);
     }
+}
+
+#[test]
+fn retries_are_recognized_after_a_restart_however_much_was_written_behind_them() {
+    for reopen in [World::restart, World::crash] {
+        let mut world = World::with(|settings| settings.segment_bytes = 2 << 20);
+        for sequence in 0..7 {
+            world.append(&produced(5, 0, sequence)).unwrap();
+        }
+        for _ in 0..10 {
+            world.append(&batch(&[NOW], 1_000_000)).unwrap();
+        }
+        world.log.flush(world.log.end_offset(), NOW).unwrap();
+        reopen(&mut world);
+        assert_eq!(recognized(&world, 0..7), [2, 3, 4, 5, 6]);
+    }
+}
+
+/// Java's producer goes on with a new leader before it retries what the old one has not answered.
+#[test]
+fn batches_of_an_earlier_leader_are_recognized_after_a_restart_and_further_batches() {
+    let mut world = World::new();
+    for (leader_epoch, sequences) in [(0, 0..5), (1, 5..15), (2, 15..25)] {
+        for sequence in sequences {
+            let options = AppendOptions::client(leader_epoch);
+            world.log.append(&produced(5, 0, sequence), &options, NOW).unwrap();
+        }
+        world.restart();
+    }
+    let expected = Vec::from_iter([0..5, 10..15, 20..25].into_iter().flatten());
+    assert_eq!(recognized(&world, 0..25), expected);
+}
+
+#[test]
+fn kafka_cannot_find_an_earlier_entry_of_a_snapshot_more_recent_than_the_last_one() {
+    let world = World::new();
+    for (base_sequence, timestamp) in [(0, NOW - 9), (1, NOW), (2, NOW - 5)] {
+        let spec = BatchSpec {
+            producer_id: 5,
+            producer_epoch: 0,
+            base_sequence,
+            ..BatchSpec::default()
+        };
+        world.append(&batch_of(spec, &[timestamp], 10)).unwrap();
+    }
+    let entries = world.log.writer().producers.to_snapshot();
+    let times = Vec::from_iter(entries.iter().map(|entry| (entry.last_sequence, entry.timestamp)));
+    assert_eq!(times, [(0, NOW - 9), (1, NOW - 5), (2, NOW - 5)]);
+}
+
+#[test]
+fn earlier_batches_are_found_in_the_log_after_a_snapshot_of_kafka() {
+    let mut world = World::new();
+    for sequence in 0..7 {
+        world.append(&produced(5, 0, sequence)).unwrap();
+    }
+    let last = world.log.writer().producers.to_snapshot().pop();
+    let known = world.stop();
+    producer_snapshot::write(&world.path("00000000000000000007.snapshot"), last.as_slice()).unwrap();
+    world.reopen(true, known);
+    assert_eq!(recognized(&world, 0..7), [2, 3, 4, 5, 6]);
+}
+
+/// Which of these retries of producer 5 are answered with the offset of their first attempt, which is their number.
+pub fn recognized(world: &World, sequences: Range<i32>) -> Vec<i32> {
+    let is_recognized = |sequence: &i32| {
+        let again = world.append(&produced(5, 0, *sequence));
+        again.is_ok_and(|again| again.duplicate && again.first_offset == i64::from(*sequence))
+    };
+    sequences.filter(is_recognized).collect()
 }
 
 #[test]

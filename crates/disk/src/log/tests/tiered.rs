@@ -1,6 +1,7 @@
 //! Logs whose first records are only in remote storage.
 
-use crate::log::tests::world::{NOW, World, marker, transactional};
+use crate::log::tests::producing::recognized;
+use crate::log::tests::world::{NOW, World, marker, produced, transactional};
 use crate::log::{AppendOptions, ReadError, Tiering};
 
 fn tiered() -> World {
@@ -75,4 +76,23 @@ fn a_replica_that_begins_after_the_tier_knows_the_transactions_that_are_open_the
         .append(&marker(7, 0, false), &AppendOptions::coordinator(0), NOW)
         .unwrap();
     assert_eq!(follower.log.aborted_transactions(0, 1).unwrap()[0].first_offset, 0);
+}
+
+#[test]
+fn retries_of_batches_in_the_tier_are_recognized_even_if_their_timestamps_are_old() {
+    let (mut leader, follower) = (tiered(), tiered());
+    leader.now += 2 * leader.settings.producer_id_expiration_ms;
+    for sequence in 0..7 {
+        leader.append(&produced(5, 0, sequence)).unwrap();
+    }
+    leader.fill(30);
+    let boundary = leader.log.boundary_at(offload(&leader), leader.now).unwrap();
+    follower.log.start_after_tier(&boundary, leader.now).unwrap();
+    let now = leader.now;
+    for mut world in [leader, follower] {
+        world.now = now;
+        world.restart();
+        world.log.expire_producers(now);
+        assert_eq!(recognized(&world, 0..7), [2, 3, 4, 5, 6]);
+    }
 }
