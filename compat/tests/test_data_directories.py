@@ -3,17 +3,21 @@
 After each hand-over, the records, their offsets and the output of Kafka's tools must be the same as before.
 """
 
+import base64
 import json
 import os
 import re
 import shutil
+import threading
 from contextlib import closing
 from signal import SIGKILL, SIGTERM
 
 import pytest
 
-from harness import KAFKA, PROGRAMS, Kafka, Node, kafka_tool, run
+from harness import KAFKA, PROGRAMS, Cluster, Kafka, Node, kafka_tool, ottla, run, wait_until
+from harness.batches import encode_batch
 from harness.node import fetch_kafka
+from harness.settings import TWO_DISKS, read_properties
 from support import slow
 from support.file_formats import assert_valid_files
 from support.handover import SETTINGS, hand_over, on_copies, stop, wait_until_compacted
@@ -193,6 +197,55 @@ def test_committed_aborted_and_open_transactions_survive_hand_overs(node):
         assert_same(before, transactions())
     stop(node)
     assert_kafkas_tools_accept_files(node)
+
+
+@pytest.mark.parametrize("sig", [SIGTERM, slow(SIGKILL)], ids=["stop", "kill"])
+def test_kafka_does_not_replace_a_log_by_the_unfinished_copy_of_a_move(sig, enter):
+    """At its start, Kafka completes each move to a log dir that the controller has on record, whatever the copy has."""
+    # With a long window, the throttle does not forget what was copied.
+    settings = {"alter.log.dirs.replication.quota.window.size.seconds": 3600, "log.segment.delete.delay.ms": 100}
+    cluster = enter(Cluster(2, broker_settings=TWO_DISKS | settings, proxied=True))
+    leader, follower = cluster.brokers
+    cluster.tool("configs --alter --broker 1 --add-config replica.alter.log.dirs.io.max.bytes.per.second=1")
+    cluster.create_topic_on("moving", "1:2")
+    wait_until(lambda: list(leader.dir.glob("data*/moving-0")), "the log exists")
+    target, source = sorted(leader.dir.glob("data*"), key=lambda dir: (dir / "moving-0").exists())
+    target_id, source_id = (read_properties(dir / "meta.properties")["directory.id"] for dir in (target, source))
+    is_reported, may_record = threading.Event(), threading.Event()
+
+    def hold_report(data):
+        if base64.urlsafe_b64decode(f"{target_id}==") in data:
+            is_reported.set()
+            may_record.wait()
+        return True
+
+    def is_on_record(id):
+        log = cluster.controller.data / "__cluster_metadata-0" / f"{0:020}.log"
+        changes = run(ottla(), "dump-log --cluster-metadata-decoder --files", log).stdout
+        return re.search(f"PARTITION_CHANGE_RECORD.*{id}", changes)
+
+    wait_until(lambda: is_on_record(source_id), "the controller has the old log dir on record")
+    # A broker that shows this topic also knows the earlier record.
+    leader.create_topic_on("later", "2")
+    # The copy of the empty log has caught up at once. It falls behind while its log dir is being reported.
+    cluster.proxy.allows = hold_report
+    leader.call("AlterReplicaLogDirs", 2, dirs=[dict(path=str(target), topics=[dict(name="moving", partitions=[0])])])
+    assert is_reported.wait(60)
+    for _ in range(2):
+        leader.write("moving", encode_batch([(None, b"x" * 1_000_000)]))
+    may_record.set()
+    wait_until(lambda: is_on_record(target_id), "the controller has the new log dir on record")
+    cluster.kafka_tool("producer-perf-test --topic moving --num-records 500 --record-size 60 --throughput -1")
+    records = cluster.consume("moving")
+    assert len(records) == 502 and not (target / "moving-0").exists()
+
+    follower.stop()
+    leader.stop(sig)
+    leader.kind = follower.kind = "kafka"
+    cluster.start()
+    cluster.wait_until_in_sync()
+    assert len(cluster.consume("moving")) == len(records)
+    wait_until(lambda: not list(target.glob("moving-0*")), "Kafka has deleted the copy")
 
 
 def create_topics(node, *topics):

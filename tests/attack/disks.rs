@@ -125,7 +125,7 @@ fn a_move_that_a_disk_refuses_leaves_no_folder() {
     let mut names = std::fs::read_dir(target)
         .unwrap()
         .map(|entry| entry.unwrap().file_name());
-    assert!(!names.any(|name| name.to_string_lossy().ends_with("-future")));
+    assert!(!names.any(|name| name.to_string_lossy().ends_with("-copy-delete")));
 }
 
 #[test]

@@ -201,7 +201,7 @@ fn log_dirs_are_cordoned_only_once_the_metadata_version_supports_it() {
 /// Total size of the unfinished copies in a log dir.
 fn copied(dir: &Path) -> u64 {
     let folders = std::fs::read_dir(dir).unwrap().map(|folder| folder.unwrap().path());
-    let copies = folders.filter(|path| path.to_string_lossy().ends_with("-future"));
+    let copies = folders.filter(|path| path.to_string_lossy().ends_with("-copy-delete"));
     let sizes = copies.filter_map(|path| std::fs::metadata(path.join("00000000000000000000.log")).ok());
     sizes.map(|file| file.len()).sum()
 }

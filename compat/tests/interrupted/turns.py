@@ -38,7 +38,8 @@ SETTINGS = {
 RETRIABLE = {3, 5, 6, 7, 9, 13, 14, 15, 16, 19, 20, 38, 41, 48, 51, 56, 78, 100}
 # Log lines that fail the test. With the last one, Kafka gives up compacting a partition.
 ALARMS = "ERROR ottla|panicked|uncleanable"
-VARIABLE_PARTS = r"[0-9a-f]{32}|\d+|plain|brief|table|both|__consumer_offsets|__transaction_state"
+PROMOTED_COPY = r"abandoned future log .*?/([^/]+-future),.*?logEndOffset=(\d+)\) and removing .*logEndOffset=(\d+)"
+VARIABLE_PARTS = r"[0-9a-f]{27,32}|\d+|plain|brief|table|both|__consumer_offsets|__transaction_state"
 
 
 class KafkaBug(Exception):
@@ -126,6 +127,7 @@ class TurnTakingCluster(Cluster):
         self.turn = 0
         self.may_end = False
         self.is_victim_away = False
+        self.kafkas_copies = set()
 
     def start(self):
         self.victim.format()
@@ -141,6 +143,12 @@ class TurnTakingCluster(Cluster):
             print(f"turn {self.turn} has ended in {self.killer.phase}, at {changes[:4]}")
             self.check_log()
             assert changes or self.may_end, f"{self.victim} has ended by itself"
+            copies = {copy.name for copy in self.victim.dir.glob("data*/*-future")}
+            if self.victim.kind == "kafka":
+                self.kafkas_copies = copies
+            # Ottla may have been killed at its start, before it got to the copies that Kafka had left.
+            remaining = self.kafkas_copies if self.killer.phase[1] == "starting" else set()
+            assert self.victim.kind == "kafka" or copies <= remaining, f"Ottla has left {copies}"
         self.victim.kind = next(self.programs)
         self.killer.enter(self.victim, "starting", 0)
         self.victim.launch()
@@ -154,8 +162,10 @@ class TurnTakingCluster(Cluster):
         if "Couldn't find leader endpoint for partitions" in log:
             raise KafkaBug
         # At its start, Kafka completes a move that the controller has on record, even if the copy lacks records.
-        if re.search(r"abandoned future log .*logEndOffset=(\d+)\) and removing .*logEndOffset=(?!\1\))", log):
-            raise KafkaBug
+        for copy, end, log_end in re.findall(PROMOTED_COPY, log):
+            assert copy in self.kafkas_copies, f"Kafka has replaced a log by {copy}, which Ottla has left"
+            if end != log_end:
+                raise KafkaBug
         # Kafka does not start if a log is in both log dirs, whichever program was killed at the end of the move.
         self.may_end |= "Duplicate log directories for" in log
         alarm = re.search(f"({ALARMS}).*", log)

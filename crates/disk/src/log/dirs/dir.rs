@@ -420,9 +420,12 @@ pub enum FolderName {
 const MAX_NAME_LENGTH: usize = 255;
 pub const CLUSTER_METADATA: &str = "__cluster_metadata-0";
 // Suffixes of folder names, the same as in Kafka.
-pub const FUTURE: &str = "-future";
+const FUTURE: &str = "-future";
 pub const DELETE: &str = "-delete";
 pub const STRAY: &str = "-stray";
+/// The suffix of our own copies, which Kafka deletes at its start. With `FUTURE`, it would replace the log by the copy
+/// if the controller has the copy's log dir on record, however many records the copy lacks.
+pub const COPY: &str = "-copy-delete";
 
 impl FolderName {
     pub fn parse(name: &str) -> FolderName {
@@ -430,11 +433,11 @@ impl FolderName {
             return FolderName::ClusterMetadata;
         }
         for (suffix, kind) in [(DELETE, FolderName::Delete), (STRAY, FolderName::Stray)] {
-            if name.strip_suffix(suffix).and_then(without_hex).is_some() {
+            if stem(name, suffix).is_some() {
                 return kind;
             }
         }
-        if let Some((topic, partition)) = name.strip_suffix(FUTURE).and_then(without_hex).and_then(split) {
+        if let Some((topic, partition)) = stem(name, COPY).or(stem(name, FUTURE)).and_then(split) {
             return FolderName::Future(topic, partition);
         }
         match split(name) {
@@ -443,12 +446,13 @@ impl FolderName {
         }
     }
 
-    /// `<topic>-<partition>.<32 hex digits><suffix>`. The topic is shortened if the name would be too long for the file
+    /// `<topic>-<partition>.<hex digits><suffix>`. The topic is shortened if the name would be too long for the file
     /// system.
     pub fn with_suffix(topic: &str, partition: PartitionId, unique: Uuid, suffix: &str) -> String {
-        let tail = format!("-{partition}.{:032x}{suffix}", u128::from_be_bytes(unique.0));
+        let hex = format!("{:032x}", u128::from_be_bytes(unique.0));
+        let tail = format!("-{partition}.{}{suffix}", &hex[hex.len() - digits_before(suffix)..]);
         let room = MAX_NAME_LENGTH - tail.len();
-        let topic = if suffix == FUTURE {
+        let topic = if suffix == COPY {
             topic
         } else {
             topic.get(..room).unwrap_or(topic)
@@ -459,14 +463,23 @@ impl FolderName {
     /// Whether the folder name of a copy fits into the file system's limit. It is never shortened, because the topic is
     /// read from it. A partition of a topic with a very long name cannot move to another log dir.
     pub fn has_room_for_copy(topic: &str, partition: PartitionId) -> bool {
-        FolderName::with_suffix(topic, partition, Uuid::ZERO, FUTURE).len() <= MAX_NAME_LENGTH
+        FolderName::with_suffix(topic, partition, Uuid::ZERO, COPY).len() <= MAX_NAME_LENGTH
     }
 }
 
-/// Cuts off the suffix `.<32 hex digits>`.
-fn without_hex(name: &str) -> Option<&str> {
-    let (stem, hex) = name.rsplit_once('.')?;
-    (hex.len() == 32 && hex.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(stem)
+/// Kafka's names have 32 hex digits. Our copies have fewer, so that the same topic names fit as in Kafka.
+fn digits_before(suffix: &str) -> usize {
+    if suffix == COPY {
+        32 + FUTURE.len() - COPY.len()
+    } else {
+        32
+    }
+}
+
+/// Cuts off `.<hex digits><suffix>`.
+fn stem<'a>(name: &'a str, suffix: &str) -> Option<&'a str> {
+    let (stem, hex) = name.strip_suffix(suffix)?.rsplit_once('.')?;
+    (hex.len() == digits_before(suffix) && hex.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(stem)
 }
 
 /// Splits `<topic>-<partition>` at the last hyphen, because the topic may contain hyphens, too.
@@ -503,6 +516,10 @@ mod tests {
             (format!("orders-3.{hex}-delete"), FolderName::Delete),
             (format!("orders-3.{hex}-stray"), FolderName::Stray),
             (format!("orders-3.{hex}-future"), FolderName::Future("orders".into(), 3)),
+            (
+                FolderName::with_suffix("orders", 3, Uuid::ONE, COPY),
+                FolderName::Future("orders".into(), 3),
+            ),
             ("__cluster_metadata-0".to_string(), FolderName::ClusterMetadata),
             ("lost+found".to_string(), FolderName::Unknown),
             ("orders".to_string(), FolderName::Unknown),

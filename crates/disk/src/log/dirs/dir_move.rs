@@ -7,7 +7,7 @@
 //! A move (KIP-113) starts with `begin_move`. The caller repeats `copy_some` until the copy has caught up, and then
 //! calls `take_place` and `finish_move`.
 
-use crate::log::dirs::dir::{Dir, FUTURE, FolderName};
+use crate::log::dirs::dir::{COPY, Dir, FolderName};
 use crate::log::dirs::space::SpaceUse;
 use crate::log::dirs::{HostedLog, LogDirs};
 use crate::log::read::ReadError;
@@ -102,7 +102,7 @@ impl LogDirs {
 
     fn create_copy(&self, log: &Arc<Log>, dir: &Arc<Dir>, now: Timestamp) -> Result<HostedLog, Rejection> {
         let (topic, partition) = (log.topic(), log.partition());
-        let name = self.unique_name(topic, partition, FUTURE);
+        let name = self.unique_name(topic, partition, COPY);
         let place = self.place(dir, name, (topic, partition), log.topic_id());
         // Read before the copy begins, because the cleaner may compact the log after a part was copied.
         let cleaned_to = log.cleaned_to();

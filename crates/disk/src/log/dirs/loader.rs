@@ -1,6 +1,6 @@
 //! Opens all logs at start, on several threads. If a log cannot be opened, only that one is offline.
 
-use crate::log::dirs::dir::{DELETE, Dir, FolderName, STRAY};
+use crate::log::dirs::dir::{COPY, DELETE, Dir, FolderName, STRAY};
 use crate::log::dirs::dir_move::mark_as_replaced;
 use crate::log::dirs::table::Broken;
 use crate::log::dirs::{HostedLog, LogDirs};
@@ -693,23 +693,27 @@ impl LogDirs {
         let Some(topic_id) = known else {
             return self.rename_folder(found, STRAY).map(Opened::Stray);
         };
-        let place = self.place(
-            &found.dir,
-            found.name.clone(),
-            (&found.topic, found.partition),
-            topic_id,
-        );
+        let mut name = found.name.clone();
+        if found.is_future && !name.ends_with(COPY) {
+            // Kafka has left this copy. From now on it is ours, and Kafka must not use it.
+            name = self.unique_name(&found.topic, found.partition, COPY);
+        }
+        let place = self.place(&found.dir, name, (&found.topic, found.partition), topic_id);
         let settings = catalogue.settings(&found.topic);
         // An old copy is not continued, because nothing proves that it still matches its log. The log may have been
         // truncated or compacted, or the copy may have a gap. Without its log, it may hold the only remaining records.
         let original = self.hosted(&found.topic, found.partition);
         if found.is_future && original.is_some_and(|original| original.dir.is_online()) {
-            // It is renamed first, because Kafka would continue a copy that has lost only some of its segments.
+            // It is renamed first, so that no start finds a copy that has lost only some of its segments.
             let doomed = self.rename_folder(found, DELETE)?;
             crash_point::reached();
             std::fs::remove_dir_all(doomed)?;
             let log = Log::create(place, settings, now)?;
             return Ok(Opened::Log(Box::new(log), OpenReport::default()));
+        }
+        if place.folder != path {
+            crash_point::reached();
+            std::fs::rename(path, &place.folder)?;
         }
         // A copy that may take the place of its log needs the same checks, because it may never have been flushed.
         let replicated = (!found.is_future || is_switched_on(Rule::DoubtOrphans))

@@ -764,7 +764,7 @@ fn the_copy_of_a_log_is_kept_if_the_log_dir_of_the_original_fails() {
             .unwrap()
             .file_name()
             .to_string_lossy()
-            .ends_with("-future")
+            .ends_with("-copy-delete")
     });
     assert_eq!(kept.count(), 1);
 }
