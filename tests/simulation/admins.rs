@@ -6,7 +6,7 @@ use crate::cluster::brokers;
 use crate::configs::HIGHEST_MIN_ISR;
 use crate::history::History;
 use crate::repairs::Open;
-use crate::topics::{ALL, INTERNAL, LONG, MIRRORED, NUMBERS, Partition, Topic};
+use crate::topics::{ALL, INTERNAL, LARGE, LONG, MIRRORED, NUMBERS, Partition, Topic};
 use ottla_messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
@@ -240,6 +240,7 @@ impl Admin {
         let answer: MetadataResponse = self.client.ask(Client::anybody(), &request, 9).await.ok()?;
         let known = |name: &str| {
             ALL.iter().chain(&MIRRORED).any(|topic| topic.name == name)
+                || name == LARGE.name
                 || INTERNAL.contains(&name)
                 || name == REMOTE_LOG_METADATA
                 || self.others.contains(&name)

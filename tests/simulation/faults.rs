@@ -1,6 +1,7 @@
 //! Causes random faults, usually several at the same time.
 
 use crate::admins::Admin;
+use crate::client::Client;
 use crate::cluster::{CLIENTS, Cluster, brokers, is_alone, nodes};
 use crate::controllers;
 use crate::controllers::{Membership, Voters};
@@ -10,8 +11,8 @@ use crate::flips::keep_flipping;
 use crate::history::History;
 use crate::log_dirs;
 use crate::quorum_checks::QuorumChecks;
-use crate::run::Focus;
-use crate::topics::all_partitions;
+use crate::run::{Focus, has_large_batches};
+use crate::topics::{LARGE, NUMBERS, all_partitions};
 use crate::wiretap::{Delay, set_delay};
 use ottla_messages::Message;
 use ottla_messages::add_partitions_to_txn_request::AddPartitionsToTxnRequest;
@@ -43,6 +44,7 @@ enum Kind {
     LostPackets,
     LateRequests,
     ReturnAlone,
+    LeaderRestartsAlone,
     Damage,
     FullDisk,
     ShortOfFiles,
@@ -54,7 +56,7 @@ enum Kind {
     RivalCandidate,
 }
 
-const KINDS: [Kind; 18] = [
+const KINDS: [Kind; 19] = [
     Kind::Death,
     Kind::DeathWithinAChange,
     Kind::PowerFailure,
@@ -65,6 +67,7 @@ const KINDS: [Kind; 18] = [
     Kind::LostPackets,
     Kind::LateRequests,
     Kind::ReturnAlone,
+    Kind::LeaderRestartsAlone,
     Kind::Damage,
     Kind::FullDisk,
     Kind::ShortOfFiles,
@@ -116,7 +119,13 @@ const BETWEEN_NODES: [i16; 9] = [
 /// Each run uses only some kinds of faults. Too many kinds hide each other's effects, and make a failure harder to
 /// understand.
 fn some_kinds(keeps_records: bool) -> Vec<Kind> {
-    let needs_others = [Kind::LateRequests, Kind::ReturnAlone, Kind::Damage, Kind::ChangedDisk];
+    let needs_others = [
+        Kind::LateRequests,
+        Kind::ReturnAlone,
+        Kind::LeaderRestartsAlone,
+        Kind::Damage,
+        Kind::ChangedDisk,
+    ];
     let needs_dirs = [Kind::FailedDir, Kind::ChangedDisk];
     let needs_quorum = [Kind::ControllersLosePower, Kind::ChangedVoters];
     // A voter of a static quorum must keep its metadata log.
@@ -245,6 +254,7 @@ impl Faults {
             Kind::LostPackets => self.lose_packets(any(&[any_node, CLIENTS])).await,
             Kind::LateRequests => self.hold_up_requests().await,
             Kind::ReturnAlone => self.come_back_alone().await,
+            Kind::LeaderRestartsAlone => self.restart_leader_alone().await,
             Kind::Damage => self.damage(self.weak).await,
             Kind::ControllersLosePower => self.controllers_lose_power().await,
             Kind::ChangedVoters => self.change_voters().await,
@@ -586,6 +596,41 @@ impl Faults {
         self.die(any(&others)).await;
         net::heal_all();
         self.history.note("links are repaired");
+    }
+
+    /// The followers of a pipelining producer's partition hang and then die, so its batches stay unanswered. The leader
+    /// restarts before they return.
+    async fn restart_leader_alone(&self) {
+        let partition = if has_large_batches() {
+            LARGE.partition(0)
+        } else {
+            NUMBERS.partition(2)
+        };
+        let mut client = Client::new("admin", partition.topic.name);
+        let Ok(leader) = timeout(Duration::from_secs(5), client.leader(partition.index)).await else {
+            return;
+        };
+        let leader = leader as HostId;
+        self.history
+            .note(format_args!("{leader} will restart without its followers"));
+        let followers = || brokers().iter().copied().filter(|node| *node != leader);
+        let lives = Vec::from_iter(followers().filter_map(|node| self.cluster.life(node)));
+        lives.iter().for_each(|life| life.stop());
+        sleep(Duration::from_secs(1) + up_to(1_500)).await;
+        for node in followers() {
+            self.cluster.kill(node).await;
+        }
+        let restart = async {
+            self.halt(leader).await;
+            self.cluster.start(leader);
+        };
+        // With combined nodes, a clean stop waits for the quorum.
+        let come_back = async {
+            for node in followers() {
+                self.back(node).await;
+            }
+        };
+        tokio::join!(restart, come_back);
     }
 
     async fn fill_disk(&self, node: HostId) {

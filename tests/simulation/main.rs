@@ -30,6 +30,7 @@ mod late;
 mod log_dirs;
 mod members;
 mod mirror;
+mod pipelining;
 mod quorum_checks;
 mod randomness;
 mod readers;

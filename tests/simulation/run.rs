@@ -15,6 +15,7 @@ use crate::faults::Faults;
 use crate::history::History;
 use crate::log_dirs;
 use crate::members::Group;
+use crate::pipelining::PipeliningProducer;
 use crate::quorum_checks::QuorumChecks;
 use crate::readers::{keep_reading, read_all};
 use crate::repairs;
@@ -28,7 +29,7 @@ use crate::tier;
 use crate::tier::store::{self, Effect, Fault};
 use crate::tools::Tools;
 use crate::topics;
-use crate::topics::{NUMBERS, PARTS, Partition, all_partitions};
+use crate::topics::{LARGE, NUMBERS, PARTS, Partition, all_partitions};
 use crate::transactions;
 use crate::transactions::{Epochs, Transactional, Written};
 use crate::wiretap;
@@ -282,8 +283,12 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, scenario: Option<&Sc
     if let Some(scenario) = scenario {
         return play(scenario, cluster, history).await;
     }
+    if has_large_batches() {
+        LARGE.create().await;
+    }
     let (stop, stopping) = watch::channel(false);
     let mut clients = Clients::start(&history, &stopping);
+    clients.start_pipelining(&history, &stopping);
     clients.change_configs(seed, &history, &stopping);
     let (leave, leaving) = watch::channel(false);
     let share_group = has_share_group.then(|| clients.start_share_group(&history, &stopping, leaving));
@@ -319,6 +324,7 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, scenario: Option<&Sc
     }
     leave.send_replace(true);
     await_moves(&history).await;
+    judge_large_batches(&history).await;
     judge_tier(&history).await;
     check_quorum(&cluster, &history).await;
     let ends = ends_of_coordinators(&history, has_share_group).await;
@@ -339,6 +345,21 @@ async fn play(scenario: &Scenario, cluster: Arc<Cluster>, history: Arc<History>)
     );
     if tier::is_on() {
         tier::checks::await_rest(&history).await;
+    }
+}
+
+/// Whether the general seeds of this run have the topic `LARGE`.
+pub fn has_large_batches() -> bool {
+    Focus::of_this_run() == Focus::Partitions && !is_alone()
+}
+
+/// Reads them only once, because that takes long. The replicas are compared at the end.
+async fn judge_large_batches(history: &History) {
+    for partition in LARGE.all_partitions().filter(|_| has_large_batches()) {
+        match timeout(TIMEOUT, read_all(partition, history)).await {
+            Ok(all) => history.judge(partition, &all),
+            Err(_) => history.waited_for(format_args!("{partition} cannot be read")),
+        }
     }
 }
 
@@ -478,6 +499,15 @@ impl Clients {
             clients.add("mover".into(), DirMover::new(history.clone()).run(stopping.clone()));
         }
         clients
+    }
+
+    /// A single node has no followers that requests could wait for together.
+    fn start_pipelining(&mut self, history: &Arc<History>, stopping: &watch::Receiver<bool>) {
+        let small = (Focus::of_this_run() != Focus::Quorum && !is_alone()).then(|| NUMBERS.partition(2));
+        for partition in small.into_iter().chain(has_large_batches().then(|| LARGE.partition(0))) {
+            let producer = PipeliningProducer::run(partition, history.clone(), stopping.clone());
+            self.add(format!("pipelining producer of {partition}"), producer);
+        }
     }
 
     /// In some seeds, an administrator keeps changing a config.
@@ -658,7 +688,7 @@ async fn stop_and_compare(cluster: &Cluster, history: &History, ends_of_coordina
     if is_alone() {
         return;
     }
-    for partition in all_partitions() {
+    for partition in all_partitions().chain(LARGE.all_partitions().filter(|_| has_large_batches())) {
         let is_compacted = partition.topic.loses_nothing();
         replicas::compare(&partition.to_string(), is_compacted, history);
     }

@@ -16,7 +16,7 @@ const TWICE: u64 = 3;
 const MAX_TIMINGS: u64 = 20;
 
 /// Rules in `ottla_types::rules` that can be switched off.
-const RULES: [&str; 10] = [
+const RULES: [&str; 11] = [
     "WaitForReplicas",
     "HideUncommitted",
     "CutByEpoch",
@@ -27,6 +27,7 @@ const RULES: [&str; 10] = [
     "EndAbandoned",
     "CopyDoubtful",
     "FenceMembers",
+    "SnapshotAllBatches",
 ];
 /// The same for `Focus::Quorum`. The quorum's own simulation in `ottla-decisions` covers its other rules, too.
 const RULES_OF_QUORUM: [&str; 8] = [
@@ -40,7 +41,7 @@ const RULES_OF_QUORUM: [&str; 8] = [
     "CheckDirectoryIds",
 ];
 /// The same for `Focus::Tier`.
-const RULES_OF_TIER: [&str; 2] = ["KeepUncopied", "RemoveUnfinishedCopies"];
+const RULES_OF_TIER: [&str; 3] = ["KeepUncopied", "RemoveUnfinishedCopies", "SnapshotAllBatches"];
 /// Rules that random faults violate too rarely, each with the scenario that shows the effect.
 const RULES_OF_SCENARIOS: &[(&str, &str)] = &[
     ("CheckBrokerEpochs", "isr-change-is-repeated"),

@@ -60,7 +60,7 @@ impl Sequence {
     }
 }
 
-async fn producer_id(client: &mut Client) -> i64 {
+pub async fn producer_id(client: &mut Client) -> i64 {
     loop {
         let request = InitProducerIdRequest {
             transactional_id: None,
