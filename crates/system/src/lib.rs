@@ -17,6 +17,7 @@ pub mod crash_point;
 pub mod critical_task;
 mod enough_threads;
 mod heap;
+pub mod invariants;
 pub mod kernel_tls;
 mod line_writer;
 pub mod locks;

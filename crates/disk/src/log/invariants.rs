@@ -1,14 +1,16 @@
-//! What must be true of a `Log` whenever its writer lock is free. Only builds with debug assertions check it.
+//! What must be true of a `Log` whenever its writer lock is free.
 //!
 //! A failed check is always a bug here, never bad input: each rule holds whatever the files or the leader contain.
 //!
-//! Rules that take constant time are checked whenever the lock is released, so a new method cannot forget them. Lists
-//! are checked where they are loaded, replaced or stored as a whole.
+//! Rules that take constant time are checked whenever the lock is released, so a new method cannot forget them. A
+//! violation ends the node. Lists are checked where they are loaded, replaced or stored as a whole, and only by builds
+//! with debug assertions.
 
 use crate::log::epochs::Epochs;
 use crate::log::producers::Producers;
 use crate::log::replica::{Log, Writer};
 use crate::storage::segment::Segment;
+use ottla_system::invariant;
 use ottla_system::locks::MutexGuard;
 use ottla_system::locks::atomic::Ordering;
 use ottla_types::{Offset, ProducerId};
@@ -16,7 +18,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 /// In `tests/schedules/`, each lock of a check would be one more point to switch tasks at, which hides rare races.
-const ENABLED: bool = cfg!(all(debug_assertions, not(schedules)));
+const ENABLED: bool = cfg!(not(schedules));
 
 /// Holds the writer lock of a log, and checks the invariants before it releases it.
 pub(crate) struct WriterGuard<'a> {
@@ -28,8 +30,8 @@ impl Drop for WriterGuard<'_> {
     fn drop(&mut self) {
         // An I/O error may interrupt a change anywhere. The log is offline then.
         if ENABLED && !self.log.is_failed() && !std::thread::panicking() {
-            self.log.check_offsets(&self.writer);
-            self.log.check_tail();
+            let end = self.log.check_tail();
+            self.log.check_offsets(&self.writer, end);
             self.log.check_last_stable_offset(&self.writer.producers);
         }
     }
@@ -60,10 +62,9 @@ impl Log {
         }
     }
 
-    fn check_offsets(&self, writer: &Writer) {
-        let end = self.end_offset();
+    fn check_offsets(&self, writer: &Writer, end: Offset) {
         let offsets = [self.log_start(), self.local_start(), self.high_watermark(), end];
-        assert!(
+        invariant!(
             offsets.is_sorted(),
             "{}: log start, local start, high watermark and log end are out of order: {offsets:?}",
             self.name
@@ -73,7 +74,7 @@ impl Log {
             ("target of the flush", writer.flushing_to),
             ("end in remote storage", self.copied_end()),
         ] {
-            assert!(
+            invariant!(
                 offset <= end,
                 "{}: the {what} {offset} is beyond the log end {end}",
                 self.name
@@ -81,42 +82,41 @@ impl Log {
         }
     }
 
-    /// The segments cover the local offsets, and readers see exactly what the active one has.
-    fn check_tail(&self) {
-        let name = &self.name;
+    /// The segments cover the local offsets, and readers see exactly what the active one has. Returns the log end offset.
+    fn check_tail(&self) -> Offset {
+        let check = |holds: bool, problem: &str| invariant!(holds, "{}: {problem}", self.name);
         let segments = self.segments();
-        let first = &segments[0];
-        let active = &segments[segments.len() - 1];
         let tail = self.tail();
-        assert!(
-            first.base_offset <= self.local_start(),
-            "{name}: the first segment begins after the local start"
+        check(
+            segments
+                .first()
+                .is_some_and(|first| first.base_offset <= self.local_start()),
+            "the first segment begins after the local start",
         );
-        assert!(
-            active.base_offset <= tail.end_offset,
-            "{name}: the active segment begins after the log end"
+        check(
+            segments.last().is_some_and(|active| Arc::ptr_eq(active, &tail.segment)),
+            "the tail is not in the active segment",
         );
-        assert!(
-            Arc::ptr_eq(active, &tail.segment),
-            "{name}: the tail is not in the active segment"
+        check(
+            tail.segment.base_offset <= tail.end_offset,
+            "the active segment begins after the log end",
         );
-        assert_eq!(
-            tail.size,
-            active.size(),
-            "{name}: the tail is not at the end of the active segment"
+        check(
+            tail.size == tail.segment.size(),
+            "the tail is not at the end of the active segment",
         );
+        tail.end_offset
     }
 
     /// Readers use a copy of the first unstable offset. An outdated one would show them open transactions.
     fn check_last_stable_offset(&self, producers: &Producers) {
         let first_unstable = producers.first_unstable_offset().unwrap_or(Offset::MAX);
-        assert_eq!(
-            self.first_unstable.load(Ordering::Acquire),
-            first_unstable.max(self.log_start()),
+        invariant!(
+            self.first_unstable.load(Ordering::Acquire) == first_unstable.max(self.log_start()),
             "{}: the last stable offset does not fit the open transactions",
             self.name
         );
-        assert!(
+        invariant!(
             producers
                 .ongoing()
                 .take(1)

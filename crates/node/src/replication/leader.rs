@@ -9,6 +9,7 @@
 //! not been caught up for `replica.lag.time.max.ms`. Only one proposal is pending at a time.
 
 use ottla_decisions::metadata;
+use ottla_system::invariant;
 use ottla_types::clock::Uptime;
 use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
@@ -255,12 +256,12 @@ impl Leader {
     }
 
     fn propose(&mut self, isr: &[NodeId]) {
-        debug_assert!(self.proposed.is_none(), "only one proposal may be pending: {self:?}");
-        debug_assert!(
+        invariant!(self.proposed.is_none(), "only one proposal may be pending: {self:?}");
+        invariant!(
             isr.contains(&self.id) || !self.is_in_sync(self.id),
             "the proposal {isr:?} removes the leader: {self:?}"
         );
-        debug_assert!(
+        invariant!(
             isr.iter()
                 .all(|&id| id == self.id || self.is_in_sync(id) || self.has_follower(id)),
             "the proposal {isr:?} adds a broker that has no replica: {self:?}"
@@ -460,15 +461,15 @@ impl Leader {
             || (follower.is_caught_up(self.own_end, limits, now) && follower.may_join(active))
     }
 
-    /// Checks in debug builds that each replica that could be elected has the records below a new high watermark.
+    /// Checks that each replica that could be elected has the records below a new high watermark.
     pub(super) fn check_committed(&self, high_watermark: Offset) {
-        if cfg!(debug_assertions) && is_switched_on(Rule::WaitForReplicas) {
-            assert!(
+        if is_switched_on(Rule::WaitForReplicas) {
+            invariant!(
                 high_watermark <= self.own_end,
                 "the leader lacks records below {high_watermark}: {self:?}"
             );
             for follower in &self.followers {
-                assert!(
+                invariant!(
                     follower.end() >= Some(high_watermark) || !self.is_in_maximal_isr(follower.id),
                     "replica {} is in sync, but lacks records below {high_watermark}: {self:?}",
                     follower.id

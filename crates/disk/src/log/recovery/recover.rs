@@ -20,6 +20,7 @@ use crate::storage::segment::{Damage, Segment, SegmentError};
 use crate::storage::txn_index::AbortedTxn;
 use ottla_records::batch::Batch;
 use ottla_records::header::{BatchHeader, HEADER_SIZE};
+use ottla_system::invariant;
 use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{Offset, ProducerId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -547,7 +548,7 @@ fn drop_empty_end(
             segment.remove()?;
         }
     }
-    debug_assert!(
+    invariant!(
         segments.len() == first + outcomes.len(),
         "every scanned segment has its outcome"
     );

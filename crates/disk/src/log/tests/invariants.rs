@@ -1,11 +1,9 @@
 //! The invariant checks notice a change that leaves a log inconsistent, and bad input cannot cause one.
 
 use crate::log::Log;
-use crate::log::epochs::Epochs;
 use crate::log::producers::Producers;
 use crate::log::replica::Writer;
 use crate::log::tests::world::{World, batch, transactional};
-use crate::storage::epoch_checkpoint::EpochEntry;
 use ottla_records::batch::Batch;
 use ottla_types::ErrorCode;
 use std::sync::atomic::Ordering;
@@ -49,14 +47,18 @@ fn readers_must_see_whole_batches() {
 }
 
 #[test]
+#[cfg(debug_assertions)]
 #[should_panic = "the segments are out of order"]
 fn segments_must_ascend() {
     change_log(|log, _| log.set_segments(log.segments().iter().rev().cloned().collect()));
 }
 
 #[test]
+#[cfg(debug_assertions)]
 #[should_panic = "the leader epochs are out of order"]
 fn leader_epochs_must_ascend() {
+    use crate::log::epochs::Epochs;
+    use crate::storage::epoch_checkpoint::EpochEntry;
     change_log(|log, _| {
         let entries = [2, 1].map(|epoch| EpochEntry { epoch, start: 0 });
         log.write_epochs(&Epochs::new(entries.to_vec()), false).unwrap();

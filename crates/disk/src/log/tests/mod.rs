@@ -8,7 +8,6 @@ mod following;
 mod golden;
 mod histories;
 mod idle;
-#[cfg(debug_assertions)]
 mod invariants;
 mod losses;
 mod lost_writes;

@@ -8,6 +8,7 @@ use crate::storage::segment::{Layout, RollLimits, Segment, WriterState};
 use crate::storage::time_index::TimeEntry;
 use ottla_records::batch::{Batch, batches};
 use ottla_records::header::{BatchHeader, HEADER_SIZE};
+use ottla_system::invariant;
 use ottla_system::locks::atomic::Ordering;
 use std::io;
 
@@ -46,7 +47,7 @@ impl Segment {
         mut accepts: impl FnMut(&Batch<'_>) -> bool,
     ) -> io::Result<&'a [u8]> {
         let position = self.size();
-        debug_assert!(position > 0, "only `append` notes the first timestamp");
+        invariant!(position > 0, "only `append` notes the first timestamp");
         let mut entries = IndexBuilder::new(self.base_offset, layout.index_interval_bytes);
         entries.largest = self.largest()?;
         entries.since_index = self.state().since_index;

@@ -1,9 +1,10 @@
-//! What must be true of a `Partition` whenever its lock is free. Only builds with debug assertions check it.
+//! What must be true of a `Partition` whenever its lock is free. A violation ends the node.
 //!
 //! Each rule holds whatever the controller or a follower sends. `leader.rs` checks the rules for the ISR and the high
 //! watermark, and the log checks its own.
 
 use crate::replication::partition::{Partition, PartitionState};
+use ottla_system::invariant;
 use ottla_system::locks::RwLockWriteGuard;
 use std::ops::{Deref, DerefMut};
 
@@ -17,7 +18,7 @@ impl WriteGuard<'_> {
     fn check_invariants(&self) {
         let PartitionState { log, role, .. } = &*self.state;
         let Partition { topic, index, .. } = self.partition;
-        let check = |is_met: bool, problem: &str| assert!(is_met, "{topic}-{index} {problem}: {role:?}");
+        let check = |is_met: bool, problem: &str| invariant!(is_met, "{topic}-{index} {problem}: {role:?}");
         if !self.is_elected() {
             return check(self.leader.is_none(), "tracks followers although it is not elected");
         }
@@ -46,7 +47,7 @@ impl WriteGuard<'_> {
 
 impl Drop for WriteGuard<'_> {
     fn drop(&mut self) {
-        if cfg!(debug_assertions) && !std::thread::panicking() {
+        if !std::thread::panicking() {
             self.check_invariants();
         }
     }
@@ -67,7 +68,6 @@ impl DerefMut for WriteGuard<'_> {
 }
 
 #[cfg(test)]
-#[cfg(debug_assertions)]
 mod tests {
     use super::*;
     use crate::replication::brokers::Brokers;
