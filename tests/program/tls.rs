@@ -24,7 +24,6 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
-const BROKER_LOGGER: i8 = 8;
 const CHANGE_CIPHER_SPEC: u8 = 20;
 const TIMEOUT: Duration = Duration::from_secs(60);
 const HOSTS: [&str; 2] = ["localhost", "127.0.0.1"];
@@ -195,24 +194,16 @@ fn a_request_sent_together_with_a_tls_close_notify_is_answered() {
 }
 
 #[test]
-fn a_tls_key_update_of_a_client_works_or_closes_its_connection() {
+fn a_client_can_update_its_tls_keys() {
     let world = World::new();
     let broker = world.broker(&world.own()).start();
     let mut client = connect(broker.port, &world.authority, None).unwrap();
-    assert_eq!(client.set_config(BROKER_LOGGER, "1", "root", "INFO").unwrap(), 0);
-    let mut served = true;
+    // The first request completes the handshake.
+    client.metadata().unwrap();
     for _ in 0..3 {
         client.stream.conn.refresh_traffic_keys().unwrap();
-        served &= client.metadata().is_ok();
+        client.metadata().unwrap();
     }
-    assert!(world.check_accepts(&broker, None));
-    let (_, said) = broker.stop();
-    // The kernel supports new keys for an existing session since Linux 6.14.
-    assert_eq!(
-        said.matches("does not support key updates").count(),
-        usize::from(!served),
-        "{said}"
-    );
 }
 
 #[test]

@@ -18,7 +18,6 @@ pub mod critical_task;
 mod enough_threads;
 mod heap;
 pub mod invariants;
-pub mod kernel_tls;
 mod line_writer;
 pub mod locks;
 pub mod log_format;

@@ -13,7 +13,6 @@ pub mod certificate;
 mod der;
 mod encrypted;
 mod failure;
-mod in_kernel;
 pub mod jks;
 mod mapping;
 mod name;

@@ -2,17 +2,15 @@
 //! nodes. A client uses the same settings for all its connections.
 
 use crate::certificate::Certificate;
-use crate::in_kernel::InKernel;
 use crate::settings::{ClientAuth, TlsSettings};
-use crate::stream::{Session, Stream, Wire};
+use crate::stream::{Session, Stream};
 use crate::suites::Ticketer;
 use crate::trust::Trust;
 use crate::{TlsError, failure, store, stream, suites};
-use ottla_system::{TcpStream, kernel_tls};
+use ottla_system::TcpStream;
 use rustls::client::{ResolvesClientCert, Resumption};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::server::Accepted;
 use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection, SignatureScheme};
 use std::sync::Arc;
@@ -88,8 +86,6 @@ impl Secured {
             };
             let mut server = builder.with_cert_resolver(certified.clone());
             server.ticketer = Ticketer::new().map_err(unusable)?;
-            // kTLS needs the session's keys.
-            server.enable_secret_extraction = true;
             Ok::<_, TlsError>(Arc::new(server))
         };
         let quick = Arc::new(suites::quick(&provider));
@@ -222,23 +218,13 @@ impl Secured {
     pub async fn accept(&self, socket: TcpStream) -> io::Result<(Stream, Option<CertificateDer<'static>>)> {
         let server = self.server.as_ref();
         let [quick, any] = server.ok_or_else(|| io::Error::other("the listener has no key"))?;
+        let client_hello = stream::read_client_hello(&socket).await?;
         // Use the configuration without P-384 if the client supports one of the other groups.
-        let choose = |client_hello: &Accepted| {
-            let known = client_hello.client_hello().named_groups().unwrap_or_default();
-            let mut groups = quick.crypto_provider().kx_groups.iter();
-            if groups.any(|group| known.contains(&group.name())) {
-                quick.clone()
-            } else {
-                any.clone()
-            }
-        };
-        if kernel_tls::is_available() {
-            let (session, shown) = InKernel::begin(socket, choose).await?;
-            return Ok((Stream::InKernel(Box::new(session)), shown));
-        }
-        let client_hello = stream::read_client_hello(&socket, &mut Wire(&socket)).await?;
-        let config = choose(&client_hello);
-        let connection = client_hello.into_connection(config);
+        let known = client_hello.client_hello().named_groups().unwrap_or_default();
+        let mut groups = quick.crypto_provider().kx_groups.iter();
+        let is_quick = groups.any(|group| known.contains(&group.name()));
+        let config = if is_quick { quick } else { any };
+        let connection = client_hello.into_connection(config.clone());
         let connection = connection.map_err(|(error, alert)| stream::refused(&socket, &error, alert))?;
         let session = Session::begin(socket, connection.into()).await?;
         let shown = session.shown();

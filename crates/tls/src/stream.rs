@@ -1,7 +1,6 @@
 //! A connection with or without TLS. Reads and writes never block. A caller that needs more data waits for the socket.
 
 use crate::failure;
-use crate::in_kernel::InKernel;
 use bytes::{BufMut, BytesMut};
 use ottla_system as system;
 use ottla_system::TcpStream;
@@ -17,10 +16,7 @@ use tokio::io::Interest;
 /// A connection.
 pub enum Stream {
     Plain(TcpStream),
-    /// TLS in this process, by rustls.
     Secure(Box<Session>),
-    /// TLS in the kernel.
-    InKernel(Box<InKernel>),
 }
 
 /// Size of a read or write if there is much data.
@@ -37,22 +33,14 @@ impl Stream {
         match self {
             Stream::Plain(socket) => socket,
             Stream::Secure(session) => &session.socket,
-            Stream::InKernel(session) => session.socket(),
         }
     }
 
     /// The socket, if files can be sent through it directly. `None` if this program has to encrypt the data first.
     pub fn takes_files(&self) -> Option<&TcpStream> {
         match self {
+            Stream::Plain(socket) => Some(socket),
             Stream::Secure(_) => None,
-            Stream::Plain(_) | Stream::InKernel(_) => Some(self.socket()),
-        }
-    }
-
-    /// Counts bytes that are about to be sent. With TLS in the kernel, the count decides when the keys are changed.
-    pub fn count(&self, bytes: u64) {
-        if let Stream::InKernel(session) = self {
-            session.count(bytes);
         }
     }
 
@@ -62,7 +50,6 @@ impl Stream {
         match self {
             Stream::Plain(socket) => read(socket, &mut into.limit(wanted), wanted),
             Stream::Secure(session) => session.read(into, wanted),
-            Stream::InKernel(session) => session.read(into, wanted),
         }
     }
 
@@ -71,14 +58,13 @@ impl Stream {
         match self {
             Stream::Plain(socket) => system::write_both(socket, first, second),
             Stream::Secure(session) => session.write(first, second),
-            Stream::InKernel(session) => system::write_both(session.socket(), first, second),
         }
     }
 
     /// Whether encrypted data is still waiting to be sent. To send it, call `write` with empty data.
     pub fn has_unsent(&self) -> bool {
         match self {
-            Stream::Plain(_) | Stream::InKernel(_) => false,
+            Stream::Plain(_) => false,
             Stream::Secure(session) => session.lock().wants_write(),
         }
     }
@@ -135,7 +121,7 @@ pub struct Session {
 }
 
 /// Adapts the socket to the traits that rustls uses.
-pub(super) struct Wire<'a>(pub(super) &'a TcpStream);
+struct Wire<'a>(&'a TcpStream);
 
 impl Read for Wire<'_> {
     fn read(&mut self, mut into: &mut [u8]) -> io::Result<usize> {
@@ -159,10 +145,10 @@ impl Write for Wire<'_> {
 }
 
 /// Reads the first message of a TLS client.
-pub(super) async fn read_client_hello(socket: &TcpStream, wire: &mut impl Read) -> io::Result<Accepted> {
+pub(super) async fn read_client_hello(socket: &TcpStream) -> io::Result<Accepted> {
     let mut acceptor = Acceptor::default();
     loop {
-        match acceptor.read_tls(wire) {
+        match acceptor.read_tls(&mut Wire(socket)) {
             Ok(0) => return Err(io::Error::new(ErrorKind::UnexpectedEof, "the other side has closed")),
             Ok(_) => match acceptor.accept() {
                 Ok(Some(client_hello)) => return Ok(client_hello),

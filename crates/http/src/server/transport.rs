@@ -103,7 +103,7 @@ impl Write for Transport {
         match &mut self.stream {
             Stream::Plain(socket) => Pin::new(socket).poll_shutdown(cx),
             // A TLS session is closed when it is dropped.
-            Stream::Secure(_) | Stream::InKernel(_) => self.poll_flush(cx),
+            Stream::Secure(_) => self.poll_flush(cx),
         }
     }
 }

@@ -44,15 +44,12 @@ pub fn is_small(parts: &[Part]) -> bool {
 
 /// Sends a response. Fails if the client reads nothing for as long as `idle`.
 pub async fn send(stream: &Stream, parts: Vec<Part>, idle: Duration, unread: &UnreadResponses) -> io::Result<()> {
-    let (mut own, mut files) = (0, 0);
-    for part in &parts {
-        match part {
-            Part::Own(bytes) => own += bytes.len(),
-            Part::Shared(bytes) => own += bytes.len(),
-            Part::File(range) => files += u64::from(range.length),
-        }
-    }
-    stream.count(own as u64 + files);
+    let sizes = parts.iter().map(|part| match part {
+        Part::Own(bytes) => bytes.len(),
+        Part::Shared(bytes) => bytes.len(),
+        Part::File(_) => 0,
+    });
+    let own: usize = sizes.sum();
     // If the kernel cannot send files on this stream, pieces of them pass through this process and count as its memory,
     // too.
     let encrypted = match stream.takes_files() {
