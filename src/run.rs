@@ -75,7 +75,6 @@ pub fn node(options: StartOptions) -> Result<(), Box<dyn Error>> {
         if has_first_steps {
             first_steps::show(&supervisor.bootstrap_servers(), page_url.as_deref());
         }
-        system::give_back_code();
         Ok(supervisor.ended().await?)
     })
 }

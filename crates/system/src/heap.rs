@@ -35,27 +35,3 @@ pub fn give_back_memory() {
 /// Other C libraries keep little freed memory.
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
 pub fn give_back_memory() {}
-
-/// Unmaps the pages of the program's code. A start touches half of them, and most are never needed again.
-/// The others come back from the page cache at their next use.
-#[cfg(target_os = "linux")]
-pub fn give_back_code() {
-    let maps = std::fs::read_to_string("/proc/self/maps").unwrap_or_default();
-    let program = std::env::current_exe().unwrap_or_default();
-    let is_code = |line: &&str| {
-        line.contains(" r-xp ")
-            && line
-                .find('/')
-                .is_some_and(|at| program == std::path::Path::new(&line[at..]))
-    };
-    for line in maps.lines().filter(is_code) {
-        let mut addresses = line.split(['-', ' ']).map(|hex| usize::from_str_radix(hex, 16));
-        if let (Some(Ok(start)), Some(Ok(end))) = (addresses.next(), addresses.next()) {
-            // SAFETY: these pages are an unchanged copy of a part of the file, so reading them again gives the same bytes.
-            unsafe { libc::madvise(start as *mut libc::c_void, end - start, libc::MADV_DONTNEED) };
-        }
-    }
-}
-
-#[cfg(not(target_os = "linux"))]
-pub fn give_back_code() {}
