@@ -101,6 +101,21 @@ const BOARD: &[&str] = &[
 ];
 
 #[test]
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+fn the_heap_in_use_rises_and_falls_with_the_number_of_partitions() {
+    let watched = start();
+    let heap = || watched.metrics()["ottla_heap_used_bytes"];
+    let mut client = Client::connect(watched.broker.address()).unwrap();
+    let empty = heap();
+    assert_eq!(client.create_topic("wide", 1000, &[]).unwrap(), 0);
+    client.await_leaders().unwrap();
+    let full = heap();
+    assert!(full > empty + 1e6, "{empty} and {full}");
+    assert_eq!(client.delete_topic("wide").unwrap(), 0);
+    crate::support::combined::eventually(|| (heap() < full - 5e5).then_some(()));
+}
+
+#[test]
 fn metrics_of_the_strimzi_dashboard_exist_and_count_client_traffic() {
     let watched = start();
     let mut client = Client::connect(watched.broker.address()).unwrap();

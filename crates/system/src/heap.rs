@@ -12,6 +12,23 @@ pub fn held_memory() -> Option<usize> {
     Some(kibibytes << 10)
 }
 
+/// Bytes that are allocated and not yet freed. The allocator counts them on demand, and locks each of its arenas in
+/// turn meanwhile. `None` if it cannot tell.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+pub fn heap_in_use() -> Option<usize> {
+    // The counters have 32 bits. `mallinfo2` has wider ones, but cannot be linked with a glibc before 2.33.
+    held_memory().filter(|held| *held < 1 << 31)?;
+    // SAFETY: the call takes no pointer and only reads the state of the allocator.
+    let statistics = unsafe { libc::mallinfo() };
+    let (in_arenas, mapped) = (statistics.uordblks, statistics.hblkhd);
+    Some(in_arenas.cast_unsigned() as usize + mapped.cast_unsigned() as usize)
+}
+
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+pub fn heap_in_use() -> Option<usize> {
+    None
+}
+
 /// Lets threads share two of the allocator's arenas for each core, unless `MALLOC_ARENA_MAX` is set. Call this before
 /// threads start.
 ///

@@ -49,7 +49,7 @@ mod workers;
 pub use clock::SystemClock;
 pub use container::Container;
 pub use enough_threads::check_threads;
-pub use heap::{give_back_memory, held_memory, limit_arenas};
+pub use heap::{give_back_memory, heap_in_use, held_memory, limit_arenas};
 pub use names::look_up_without_modules;
 pub use node_threads::{NodeThreads, is_killed, login_turns};
 pub use output::{announce, finish, print_error, print_line, print_warning};

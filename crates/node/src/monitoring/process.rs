@@ -24,6 +24,10 @@ pub fn write(idle: f64, exposition: &mut Exposition) {
         "Memory of the process, because there is no JVM.",
     );
     used.is(&[("area", &"heap")], resident);
+    if let Some(bytes) = ottla_system::heap_in_use() {
+        let about = "Allocated memory, without what the allocator keeps for later use.";
+        exposition.single("ottla_heap_used_bytes", Gauge, about, bytes);
+    }
     let threads = fs::read_dir("/proc/self/task").map_or(0, Iterator::count);
     exposition.single("jvm_threads_current", Gauge, "Threads of this process.", threads);
     let none = "Always 0, because there is no garbage collector.";
