@@ -34,7 +34,7 @@ pub fn run(given: &Properties) -> Result<(), Box<dyn Error>> {
                 Err(_) => "not checked, because of the error below.".into(),
             },
         };
-        print_line(format!("{}: {text}", shown(name)));
+        print_line(format!("{}: {text}", shown(name, &given)));
     }
     if refused > 0 {
         return Err(format!("a node would not start, because {refused} setting(s) are refused").into());

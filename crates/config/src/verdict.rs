@@ -141,14 +141,23 @@ impl Verdict {
     }
 }
 
-/// The name of an unknown key for a message. A private key whose lines are not joined turns into such keys.
-pub fn shown(name: &str) -> &str {
-    let is_base64 = name.len() >= 20 && name.chars().all(|c| c.is_ascii_alphanumeric() || "+/".contains(c));
-    if is_base64 {
+/// The name of a key for a message. If the lines of a private key or of a JAAS text are not joined, they turn into
+/// unknown keys.
+pub fn shown<'a>(name: &'a str, given: &Properties) -> &'a str {
+    let consists_of = |signs: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || signs.contains(c));
+    let is_base64 = name.len() >= 20 && consists_of("+/");
+    let is_suspect = is_base64 || !consists_of("._-") || has_unfinished_login(given);
+    if is_suspect && Verdict::of(name, given) == Verdict::Unknown(None) {
         "(a line that looks like a secret)"
     } else {
         name
     }
+}
+
+/// Whether a JAAS text lacks its end, so that the rest may be in the following lines.
+fn has_unfinished_login(given: &Properties) -> bool {
+    let mut logins = given.iter().filter(|(name, _)| name.ends_with("sasl.jaas.config"));
+    logins.any(|(_, text)| !text.trim_end().ends_with(';') || text.matches('"').count() % 2 == 1)
 }
 
 impl BrokerConfig {
@@ -160,7 +169,7 @@ impl BrokerConfig {
     pub fn unknown_keys(&self) -> Vec<String> {
         let unknown = self.verdicts().filter_map(|(name, verdict)| match verdict {
             Verdict::Unknown(Some(meant)) => Some(format!("{name} (did you mean {meant}?)")),
-            Verdict::Unknown(None) => Some(shown(name).into()),
+            Verdict::Unknown(None) => Some(shown(name, &self.given).into()),
             _ => None,
         });
         unknown.collect()

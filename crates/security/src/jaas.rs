@@ -1,9 +1,15 @@
 //! Parses a login in JAAS syntax: `org.…PlainLoginModule required username="a" password="b" user_a="b";`.
+//!
+//! Errors say where the fault is, and never quote the text. If a password is quoted badly, its parts are read as keys,
+//! signs or further logins, so no word is safe to show. Kafka's messages do show them.
 
 use crate::SecurityError;
 use crate::jaas_file::known_mechanisms;
 use crate::jaas_words::{Word, Words};
 use std::collections::BTreeMap;
+
+/// Advice for the most common cause of errors.
+const QUOTING: &str = r#"Write each option as key="value", with \" for a quote in the value"#;
 
 /// A login module with its options. `Debug` hides the options, because they contain passwords.
 #[derive(Clone, PartialEq, Eq)]
@@ -19,31 +25,36 @@ impl std::fmt::Debug for Login {
     }
 }
 
-/// Parses the value of `sasl.jaas.config`, which contains one login. Error messages contain no values, because they may
-/// be secret.
+/// Parses the value of `sasl.jaas.config`, which contains one login.
 pub fn parse(text: &str) -> Result<Login, SecurityError> {
     let mut words = Words::of(text);
-    let mut logins = Vec::new();
-    while let Some(word) = words.read()? {
-        logins.push(login(word, &mut words)?);
-    }
-    match <[Login; 1]>::try_from(logins) {
-        Ok([login]) => known_mechanisms(&login.module).map(|_| login),
-        Err(logins) if logins.is_empty() => Err("Login module not specified in JAAS config".into()),
-        Err(logins) => Err(format!(
+    let module = words.read()?.ok_or("Login module not specified in JAAS config")?;
+    let first = login(module, &mut words)?;
+    match count_logins(&mut words) {
+        Ok(0) => known_mechanisms(&first.module).map(|_| first),
+        Ok(more) => Err(format!(
             "JAAS config property contains {} login modules, should be 1 module",
-            logins.len()
+            1 + more
         )
         .into()),
+        Err(_) => Err(format!("JAAS config goes on after the semi-colon that ends its login. {QUOTING}").into()),
     }
+}
+
+fn count_logins(words: &mut Words<'_>) -> Result<usize, SecurityError> {
+    let mut count = 0;
+    while let Some(module) = words.read()? {
+        login(module, words)?;
+        count += 1;
+    }
+    Ok(count)
 }
 
 /// Parses one login after its module name: the control flag, then `key=value` options up to the semicolon. The flag is
 /// checked but not used.
 fn login(module: Word, words: &mut Words<'_>) -> Result<Login, SecurityError> {
-    let module = match module {
-        Word::Text(module) => module,
-        Word::Sign(sign) => return Err(format!("Unexpected `{sign}` in JAAS config").into()),
+    let Word::Text(module) = module else {
+        return Err("JAAS config does not begin with the name of a login module".into());
     };
     match words.read()? {
         Some(Word::Text(flag)) => {
@@ -55,17 +66,28 @@ fn login(module: Word, words: &mut Words<'_>) -> Result<Login, SecurityError> {
         _ => return Err("Login module control flag not specified in JAAS config".into()),
     }
     let mut options = BTreeMap::new();
+    let mut count = 0;
     loop {
-        let key = match words.read()? {
-            Some(Word::Sign(';')) => return Ok(Login { module, options }),
-            Some(Word::Text(key)) => key,
-            _ => return Err("JAAS config entry not terminated by semi-colon".into()),
+        match option(words) {
+            Ok(Some((key, value))) => options.insert(key, value),
+            Ok(None) => return Ok(Login { module, options }),
+            Err(reason) if count == 0 => return Err(format!("{reason}, in the first option. {QUOTING}").into()),
+            Err(reason) => return Err(format!("{reason}, after option {count}. {QUOTING}").into()),
         };
-        let value = match (words.read()?, words.read()?) {
-            (Some(Word::Sign('=')), Some(Word::Text(value))) => value,
-            _ => return Err(format!("Value not specified for key '{key}' in JAAS config").into()),
-        };
-        options.insert(key, value);
+        count += 1;
+    }
+}
+
+/// Reads `key=value`. Returns `None` at the semicolon that ends the login.
+fn option(words: &mut Words<'_>) -> Result<Option<(String, String)>, SecurityError> {
+    let key = match words.read()? {
+        Some(Word::Sign(';')) => return Ok(None),
+        Some(Word::Text(key)) => key,
+        _ => return Err("JAAS config entry not terminated by semi-colon".into()),
+    };
+    match (words.read()?, words.read()?) {
+        (Some(Word::Sign('=')), Some(Word::Text(value))) => Ok(Some((key, value))),
+        _ => Err("Value not specified for a key in JAAS config".into()),
     }
 }
 
@@ -96,26 +118,30 @@ mod tests {
     }
 
     #[test]
-    fn jaas_errors_do_not_contain_passwords() {
+    fn jaas_errors_say_where_the_fault_is() {
         for (text, reason) in [
             ("", "Login module not specified in JAAS config"),
             ("a.B", "Login module control flag not specified in JAAS config"),
             ("a.B maybe;", "Invalid login module control flag in JAAS config"),
             (
-                "a.B required password=",
-                "Value not specified for key 'password' in JAAS config",
+                "a.B required password=1234;",
+                "Value not specified for a key in JAAS config, in the first option.",
             ),
             (
-                "a.B required password=1234;",
-                "Value not specified for key 'password' in JAAS config",
+                "a.B required username=a password=two words;",
+                "Value not specified for a key in JAAS config, after option 2.",
             ),
             (
                 "a.B required password=\"secret\"",
-                "JAAS config entry not terminated by semi-colon",
+                "JAAS config entry not terminated by semi-colon, after option 1.",
             ),
             (
                 "a.B required password=\"secret;",
-                "JAAS config has an unterminated quote",
+                "JAAS config has an unterminated quote, in the first option.",
+            ),
+            (
+                "a.B required password=two;words;",
+                "JAAS config goes on after the semi-colon that ends its login.",
             ),
             (
                 "com.sun.security.auth.module.JndiLoginModule required;",
@@ -126,7 +152,8 @@ mod tests {
                 "JAAS config property contains 2 login modules, should be 1 module",
             ),
         ] {
-            assert_eq!(parse(text), Err(reason.into()), "{text}");
+            let error = parse(text).unwrap_err().to_string();
+            assert!(error.starts_with(reason), "{text}: {error}");
         }
     }
 }

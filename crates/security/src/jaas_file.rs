@@ -3,6 +3,8 @@
 //!
 //! A file consists of sections such as `KafkaServer { module flag option=value …; };`. After the conversion, the rest
 //! of the program only has to know `sasl.jaas.config`.
+//!
+//! Errors name the line, but not what is written there, because that may be a part of a badly quoted password.
 
 use crate::jaas_words::{Word, Words};
 use crate::{SecurityError, java_options};
@@ -26,6 +28,26 @@ const MODULES: [(&str, &[&str]); 4] = [
     (".OAuthBearerLoginModule", &["oauthbearer"]),
     (".Krb5LoginModule", &["gssapi"]),
 ];
+
+/// A login module of the file.
+struct Module {
+    /// As written, with single spaces between its words and without the semicolon.
+    text: String,
+    /// The line in which it begins.
+    line: usize,
+}
+
+impl Module {
+    /// The value for `sasl.jaas.config`.
+    fn as_value(&self) -> Result<String, SecurityError> {
+        let text = with_properties(&self.text, &java_options::given());
+        Ok(text.map_err(|reason| self.error(reason))? + ";")
+    }
+
+    fn error(&self, reason: SecurityError) -> SecurityError {
+        format!("the login module that begins in line {}: {reason}", self.line).into()
+    }
+}
 
 /// Adds the logins from the file to a node's configuration. Keys that are already set take precedence. The file is read
 /// only if a listener uses SASL.
@@ -85,10 +107,9 @@ pub fn of_client(mechanism: &str) -> Result<String, SecurityError> {
         let sections = sections(text)?;
         let own = sections.into_iter().find(|(section, _)| section == OF_CLIENTS);
         let modules = own.map_or(Vec::new(), |(_, modules)| modules);
-        let suits = |module: &&String| mechanisms(module).contains(&mechanism.as_str());
+        let suits = |module: &&Module| mechanisms(&module.text).contains(&mechanism.as_str());
         let module = modules.iter().find(suits).or(modules.first());
-        let whole = |module: &String| Ok(with_properties(module, &java_options::given())? + ";");
-        module.map(whole).transpose()
+        module.map(Module::as_value).transpose()
     })?;
     found.flatten().ok_or_else(|| {
         let options = java_options::given();
@@ -127,8 +148,8 @@ fn keys(text: &str, listeners: &[String]) -> Result<Properties, SecurityError> {
             continue;
         };
         for module in modules {
-            let whole = with_properties(module, &java_options::given())? + ";";
-            for mechanism in known_mechanisms(module)? {
+            let whole = module.as_value()?;
+            for mechanism in known_mechanisms(&module.text).map_err(|reason| module.error(reason))? {
                 let key = mechanism_key(&listener, mechanism, "sasl.jaas.config");
                 keys.insert(key, whole.clone());
             }
@@ -140,11 +161,15 @@ fn keys(text: &str, listeners: &[String]) -> Result<Properties, SecurityError> {
 /// Returns the mechanisms that a login module supports. Other modules are Java classes, which cannot be loaded here.
 pub fn known_mechanisms(module: &str) -> Result<&'static [&'static str], SecurityError> {
     let class = module.split(' ').next().unwrap_or_default();
+    // After a stray semicolon, a password takes the place of the class.
+    let is_in_class = |letter: char| letter.is_ascii_alphanumeric() || "._$".contains(letter);
+    let is_class = class.ends_with("LoginModule") && class.chars().all(is_in_class);
+    let shown = if is_class { class } else { "the given class" };
     if !java_options::allow(&java_options::given(), ALLOWED, class) {
-        return Err(format!("{class} is not allowed. Update System property '{ALLOWED}' to allow {class}").into());
+        return Err(format!("{shown} is not allowed. Update System property '{ALLOWED}' to allow {shown}").into());
     }
     match mechanisms(module) {
-        [] => Err(format!("No LoginModule found for {class}").into()),
+        [] => Err(format!("No LoginModule found for {shown}").into()),
         known => Ok(known),
     }
 }
@@ -161,11 +186,12 @@ fn mechanisms(module: &str) -> &'static [&'static str] {
 fn with_properties(module: &str, options: &str) -> Result<String, SecurityError> {
     let mut pieces = module.split("${");
     let mut read = pieces.next().unwrap_or_default().to_owned();
-    for piece in pieces {
+    for (number, piece) in (1..).zip(pieces) {
         match piece.split_once('}') {
             Some((name, rest)) if !name.contains(['{', '"', '\n']) => {
                 let value = java_options::property(options, name);
-                let value = value.ok_or_else(|| format!("unable to expand property {name}"))?;
+                let value = value
+                    .ok_or_else(|| format!("KAFKA_OPTS does not set the property of its ${{…}} number {number}"))?;
                 read += &value.replace('\\', "\\\\").replace('"', "\\\"");
                 read += rest;
             }
@@ -176,44 +202,53 @@ fn with_properties(module: &str, options: &str) -> Result<String, SecurityError>
 }
 
 /// Returns the name and the login modules of each section.
-fn sections(text: &str) -> Result<Vec<(String, Vec<String>)>, SecurityError> {
-    let mut sections = Vec::new();
+fn sections(text: &str) -> Result<Vec<(String, Vec<Module>)>, SecurityError> {
     let mut words = Words::of(text);
+    read_sections(&mut words).map_err(|reason| format!("line {}: {reason}", words.line()).into())
+}
+
+fn read_sections(words: &mut Words<'_>) -> Result<Vec<(String, Vec<Module>)>, SecurityError> {
+    let mut sections = Vec::new();
     while let Some(word) = words.read()? {
         let name = match word {
             Word::Text(name) => name,
             Word::Sign(';') => continue,
-            Word::Sign(sign) => return Err(format!("a section cannot begin with `{sign}`").into()),
+            Word::Sign(_) => return Err("a section must begin with its name".into()),
         };
         if sections.iter().any(|(known, _)| *known == name) {
-            return Err(format!("Can not specify multiple entries for {name}").into());
+            return Err("Can not specify multiple entries with the same name".into());
         }
         match words.read()? {
-            Some(Word::Sign('{')) => sections.push((name, modules(&mut words)?)),
-            _ => return Err(format!("`{{` is missing after {name}").into()),
+            Some(Word::Sign('{')) => sections.push((name, modules(words)?)),
+            _ => return Err("`{` is missing after the name of a section".into()),
         }
     }
     Ok(sections)
 }
 
-/// Reads the login modules up to the end of the section. Each is returned as written, with single spaces between its
-/// words.
-fn modules(words: &mut Words<'_>) -> Result<Vec<String>, SecurityError> {
+/// Reads the login modules up to the end of the section.
+fn modules(words: &mut Words<'_>) -> Result<Vec<Module>, SecurityError> {
     let mut modules = Vec::new();
-    let mut module = String::new();
+    let (mut text, mut line) = (String::new(), 0);
     loop {
         let word = words.read_as_written()?;
         let (word, written) = word.ok_or("the last section is not closed")?;
+        if text.is_empty() {
+            line = words.line();
+        }
         match word {
-            Word::Sign('}') if module.is_empty() => return Ok(modules),
-            Word::Sign(sign @ ('{' | '}')) => return Err(format!("`{sign}` is not expected within a module").into()),
-            Word::Sign(';') => modules.push(mem::take(&mut module)),
-            Word::Sign('=') => module.push('='),
+            Word::Sign('}') if text.is_empty() => return Ok(modules),
+            Word::Sign('{' | '}') => return Err("a brace is not expected before the semi-colon of a module".into()),
+            Word::Sign(';') => {
+                let text = mem::take(&mut text);
+                modules.push(Module { text, line });
+            }
+            Word::Sign('=') => text.push('='),
             _ => {
-                if !module.is_empty() && !module.ends_with('=') {
-                    module.push(' ');
+                if !text.is_empty() && !text.ends_with('=') {
+                    text.push(' ');
                 }
-                module += written;
+                text += written;
             }
         }
     }
@@ -222,6 +257,7 @@ fn modules(words: &mut Words<'_>) -> Result<Vec<String>, SecurityError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::jaas;
 
     const FILE: &str = "
 // for all
@@ -279,7 +315,10 @@ Client { com.example.Other required; };";
             assert_eq!(read(text).as_deref(), Ok(expanded));
         }
         // Taken literally, this would be a password that is easy to guess.
-        assert_eq!(read(r#"a="${y}""#), Err("unable to expand property y".into()));
+        assert_eq!(
+            read(r#"a="${y}""#),
+            Err("KAFKA_OPTS does not set the property of its ${…} number 1".into())
+        );
     }
 
     #[test]
@@ -319,8 +358,58 @@ Client { com.example.Other required; };";
             assert!(modules <= text.matches('{').count(), "{text}");
         }
         assert!(keys("KafkaServer { a required;", &[]).is_err());
-        let unknown = keys("KafkaServer { a.B required; };", &["A".to_owned()]);
-        assert_eq!(unknown.unwrap_err().to_string(), "No LoginModule found for a.B");
+    }
+
+    #[test]
+    fn errors_in_a_jaas_file_name_the_line() {
+        for (modules, expected) in [
+            (
+                "a.OtherLoginModule\nrequired;",
+                "the login module that begins in line 2: No LoginModule found for a.OtherLoginModule",
+            ),
+            (
+                "a.PlainLoginModule required;\npassword=\"secret\";",
+                "the login module that begins in line 3: No LoginModule found for the given class",
+            ),
+            (
+                "a.PlainLoginModule required\npassword=\"secret;\n",
+                "line 3: JAAS config has an unterminated quote",
+            ),
+        ] {
+            let error = keys(&format!("KafkaServer {{\n{modules} }};"), &["A".to_owned()]).unwrap_err();
+            assert_eq!(error.to_string(), expected);
+        }
+    }
+
+    #[test]
+    fn no_error_shows_a_part_of_a_password_however_it_is_quoted() {
+        let pieces = [
+            "Zq",
+            "%",
+            " ",
+            "\"",
+            "'",
+            ";",
+            "=",
+            "\n",
+            "\\",
+            "{",
+            "}",
+            "${Zq}",
+            " required",
+        ];
+        for seed in 0..pieces.len().pow(4) {
+            let chosen = (0..4).map(|place| pieces[seed / pieces.len().pow(place) % pieces.len()]);
+            let password: String = chosen.collect();
+            for quote in ["", "\""] {
+                let login = format!("a.PlainLoginModule required password={quote}{password}Zq{quote};");
+                let in_file = keys(&format!("KafkaServer {{ {login} }};"), &["A".to_owned()]);
+                let in_file = in_file.and_then(|keys| keys.values().try_for_each(|text| jaas::parse(text).map(drop)));
+                for error in [jaas::parse(&login).err(), in_file.err()].into_iter().flatten() {
+                    assert!(!error.to_string().contains(['Z', '%']), "{login}: {error}");
+                }
+            }
+        }
     }
 
     #[test]

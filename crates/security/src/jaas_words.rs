@@ -9,12 +9,26 @@ pub enum Word {
     Sign(char),
 }
 
-/// The part of the text that has not been read yet.
-pub struct Words<'a>(Chars<'a>);
+/// A reader of the words of a text.
+pub struct Words<'a> {
+    text: &'a str,
+    unread: Chars<'a>,
+    /// Position in bytes at which the latest word begins.
+    word_start: usize,
+}
 
 impl<'a> Words<'a> {
     pub fn of(text: &'a str) -> Words<'a> {
-        Words(text.chars())
+        Words {
+            text,
+            unread: text.chars(),
+            word_start: 0,
+        }
+    }
+
+    /// The line of the word that was read last, or that could not be read. Lines count from 1.
+    pub(crate) fn line(&self) -> usize {
+        1 + self.text[..self.word_start].matches('\n').count()
     }
 
     /// Reads the next word, and skips white space and comments before it. Returns `None` at the end of the text.
@@ -25,12 +39,17 @@ impl<'a> Words<'a> {
     /// Reads a word. Also returns it as written, with quotes and escapes.
     pub(crate) fn read_as_written(&mut self) -> Result<Option<(Word, &'a str)>, SecurityError> {
         loop {
-            let rest = self.0.as_str();
-            let Some(letter) = self.0.next() else { return Ok(None) };
+            let rest = self.unread.as_str();
+            let Some(letter) = self.unread.next() else {
+                return Ok(None);
+            };
+            if !letter.is_whitespace() {
+                self.word_start = self.text.len() - rest.len();
+            }
             let word = match letter {
                 letter if letter.is_whitespace() => continue,
                 '/' if rest.starts_with("//") => {
-                    self.0.find(|letter| *letter == '\n');
+                    self.unread.find(|letter| *letter == '\n');
                     continue;
                 }
                 '/' if rest.starts_with("/*") => {
@@ -43,22 +62,22 @@ impl<'a> Words<'a> {
                 letter if is_of_word(letter) => Word::Text(self.rest_of_word(letter)),
                 sign => Word::Sign(sign),
             };
-            let written = &rest[..rest.len() - self.0.as_str().len()];
+            let written = &rest[..rest.len() - self.unread.as_str().len()];
             return Ok(Some((word, written)));
         }
     }
 
     fn next_if(&mut self, wanted: impl Fn(char) -> bool) -> Option<char> {
-        let next = self.0.clone().next().filter(|letter| wanted(*letter))?;
-        self.0.next();
+        let next = self.unread.clone().next().filter(|letter| wanted(*letter))?;
+        self.unread.next();
         Some(next)
     }
 
     fn skip_comment(&mut self) {
         // Skip the star of `/*`, so that `/*/` does not count as a complete comment.
-        self.0.next();
+        self.unread.next();
         let mut last = None;
-        for letter in self.0.by_ref() {
+        for letter in self.unread.by_ref() {
             if (last, letter) == (Some('*'), '/') {
                 return;
             }
@@ -95,10 +114,10 @@ impl<'a> Words<'a> {
         let unended = || "JAAS config has an unterminated quote".to_owned();
         let mut text = String::new();
         loop {
-            match self.0.next().ok_or_else(unended)? {
+            match self.unread.next().ok_or_else(unended)? {
                 letter if letter == quote => return Ok(text),
                 '\n' => return Err(unended().into()),
-                '\\' => text.push(match self.0.next().ok_or_else(unended)? {
+                '\\' => text.push(match self.unread.next().ok_or_else(unended)? {
                     'a' => '\u{7}',
                     'b' => '\u{8}',
                     't' => '\t',

@@ -68,6 +68,9 @@ impl Changes {
         }
         let legal = |letter: char| letter.is_ascii_alphanumeric() || "$._-".contains(letter);
         if let Some(key) = added.keys().find(|key| !key.chars().all(legal)) {
+            // A JAAS text that was split at a comma or at the end of a line leaves parts of passwords as keys.
+            let has_login = added.keys().any(|key| key.ends_with("sasl.jaas.config"));
+            let key = if has_login { "[hidden]" } else { key };
             return Err(usage_error(format!("Invalid character found for config key: {key}")));
         }
         let deleted = options.texts("delete-config");
