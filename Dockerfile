@@ -7,9 +7,11 @@ RUN apt-get update && apt-get install -y --no-install-recommends bash-static bus
 WORKDIR /source
 COPY . .
 # Links statically, because the image has no C library.
-RUN RUSTFLAGS='-C target-feature=+crt-static' cargo build --profile dist --features s3 --locked \
-    --target "$(rustc --print host-tuple)" \
-    && packages/image/lay-out /image target/*/dist/ottla
+RUN target=$(rustc --print host-tuple) features=s3 \
+    && RUSTFLAGS='-C target-feature=+crt-static' \
+        cargo build --profile dist --features "$features" --locked --target "$target" \
+    && packages/licenses /licenses "$features" "$target" \
+    && packages/image/lay-out /image "target/$target/dist/ottla" /licenses/*
 
 FROM scratch AS common
 COPY --from=build /image /

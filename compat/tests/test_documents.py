@@ -112,7 +112,14 @@ def preparation_for(guide):
 def package(tmp_path_factory):
     """The unpacked .deb. Its bin/ has the system's programs, so that commands find no other installation of Kafka."""
     root = tmp_path_factory.mktemp("package")
-    run(ROOT / "packages/debian/build", ottla(), "1 all", root, env={"DPKG_DEB_COMPRESSOR_TYPE": "none"})
+    run(
+        ROOT / "packages/debian/build",
+        ottla(),
+        "1 all",
+        root,
+        ROOT / "NOTICE",
+        env={"DPKG_DEB_COMPRESSOR_TYPE": "none"},
+    )
     run("dpkg-deb --extract ottla_1_all.deb .", cwd=root)
     (root / "bin").mkdir()
     for name in SYSTEM_PROGRAMS.split():

@@ -17,6 +17,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from harness import ROOT, Proxy, run, wait_until
 from support import slow
 from support.containers import Container, connect, default_command
+from support.licenses import assert_has_licenses
 
 pytestmark = [pytest.mark.isolated, pytest.mark.needs("bash-static", "busybox", "openssl")]
 
@@ -124,9 +125,19 @@ def test_records_survive_a_stop():
     assert_has_record(client_config(), "after-restart")
 
 
-def test_image_adds_at_most_5_mb_to_the_program(tmp_path):
-    run(ROOT / "packages/image/lay-out", tmp_path, "/dev/null")
-    assert sum(path.lstat().st_size for path in tmp_path.rglob("*")) <= 5e6
+@pytest.fixture
+def licenses(tmp_path):
+    """Cargo may have to download crates, which an isolated test cannot."""
+    run(ROOT / "packages/licenses", tmp_path / "licenses", "s3", run("rustc --print host-tuple").stdout.strip())
+    return list((tmp_path / "licenses").iterdir())
+
+
+def test_image_has_its_licenses_and_adds_at_most_5_mb_to_the_program(licenses, tmp_path):
+    image = tmp_path / "image"
+    run(ROOT / "packages/image/lay-out", image, "/dev/null", *licenses)
+    assert sum(path.lstat().st_size for path in image.rglob("*")) <= 5e6
+    run("gunzip --recursive", image / "usr/share/doc/ottla")
+    assert_has_licenses(image / "usr/share/doc/ottla", has_aws_lc=False)
 
 
 @pytest.mark.slow

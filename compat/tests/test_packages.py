@@ -20,6 +20,7 @@ import requests
 from harness import COMPAT, ROOT, Node, ottla, run
 from harness.settings import read_properties
 from support import require, slow
+from support.licenses import assert_has_licenses
 
 SOURCES = ROOT / "packages"
 MACHINE = platform.machine()
@@ -73,6 +74,28 @@ def test_curl_recipe_duplicates_a_record():
 @full_builds
 def test_checksums_match(packages):
     run("sha256sum --check SHA256SUMS", cwd=packages)
+
+
+@full_builds
+@pytest.mark.parametrize(
+    ("pattern", "unpack", "directory"),
+    [
+        ("*.tar.gz", "tar -xf", "ottla-*"),
+        ("*.deb", "sh -c 'dpkg-deb --extract \"$0\" .'", "usr/share/doc/ottla"),
+        ("*.whl", "jar -xf", "*.dist-info/licenses"),
+        ("*.tgz", "tar -xf", "package"),
+        ("*.jar", "jar -xf", "META-INF"),
+    ],
+    ids=["archive", "deb", "wheel", "npm", "jar"],
+)
+def test_each_package_has_the_licenses_of_its_program(packages, pattern, unpack, directory):
+    files = list(packages.glob(pattern))
+    assert files
+    for file in files:
+        root = Path(file.name)
+        root.mkdir()
+        run(unpack, file, cwd=root)
+        assert_has_licenses(find(root, directory))
 
 
 @pytest.mark.slow

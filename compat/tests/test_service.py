@@ -31,7 +31,15 @@ class Server(Podman):
         root = self.dir / "debian"
         run("cp -a", debian, root)
         architecture = run("dpkg --print-architecture").stdout
-        run(ROOT / "packages/debian/build", ottla(), 1, architecture, root, env={"DPKG_DEB_COMPRESSOR_TYPE": "none"})
+        run(
+            ROOT / "packages/debian/build",
+            ottla(),
+            1,
+            architecture,
+            root,
+            ROOT / "NOTICE",
+            env={"DPKG_DEB_COMPRESSOR_TYPE": "none"},
+        )
         self.run("run --detach --name server --systemd always --privileged --network none --rootfs", root, "/sbin/init")
         wait_until(lambda: self.succeeds("systemctl is-active multi-user.target"), "Debian has booted")
         self.shell("echo other >/usr/bin/kafka-acls; dpkg -i ottla_*.deb")

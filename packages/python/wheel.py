@@ -1,4 +1,4 @@
-"""Packs the program into a Python wheel: wheel.py PROGRAM VERSION MACHINE FOLDER."""
+"""Packs the program into a Python wheel: wheel.py PROGRAM VERSION MACHINE FOLDER LICENSE..."""
 
 import base64
 import hashlib
@@ -6,7 +6,7 @@ import pathlib
 import sys
 import zipfile
 
-program, version, machine, folder = sys.argv[1:]
+program, version, machine, folder, *licenses = sys.argv[1:]
 here = pathlib.Path(__file__).parent
 # The program is statically linked, so it runs with any C library. These tags cover old and new systems.
 tags = [f"py3-none-{system}_{machine}" for system in ("manylinux2014", "musllinux_1_1")]
@@ -14,6 +14,7 @@ about = f"ottla-{version}.dist-info"
 files = {f"ottla/{file.name}": file.read_bytes() for file in sorted((here / "ottla").glob("*.py"))}
 files["ottla/py.typed"] = (here / "ottla/py.typed").read_bytes()
 files["ottla/ottla"] = pathlib.Path(program).read_bytes()
+files |= {f"{about}/licenses/{file.name}": file.read_bytes() for file in map(pathlib.Path, licenses)}
 files[f"{about}/METADATA"] = (
     f"Metadata-Version: 2.1\nName: ottla\nVersion: {version}\n"
     "Summary: A Kafka broker for tests, without Docker and Java\n"

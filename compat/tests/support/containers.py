@@ -24,7 +24,7 @@ HAS_USERS = os.environ.get("OUTER_UID") == "0"
 
 def lay_out(root):
     """Creates the image's files around the program under test, which may need libraries, unlike the image's own."""
-    run(ROOT / "packages/image/lay-out", root, ottla())
+    run(ROOT / "packages/image/lay-out", root, ottla(), ROOT / "NOTICE")
     for library in re.findall(r"(/\S+) \(", run("ldd", ottla(), check=False).stdout):
         run("install -D", [library, f"{root}{library}"])
 
