@@ -50,6 +50,12 @@ def scale(pytestconfig):
     return lambda short, long: long if pytestconfig.option.all else short
 
 
+@pytest.fixture(scope="session")
+def first_seed(pytestconfig):
+    """For tests that try a series of seeds. `scripts/test --all` chooses a new one for each run."""
+    return pytestconfig.option.seed or 1
+
+
 @pytest.fixture
 def rng(pytestconfig):
     """Random numbers. The report of a failure shows their seed."""
@@ -69,7 +75,12 @@ def pytest_addoption(parser):
         "--previous", default="64993031", metavar="COMMIT_OR_PROGRAM", help="the earlier build for test_upgrade.py"
     )
     group.addoption("--record", action="store_true", help="store the instruction counts of test_hot_path.py")
-    group.addoption("--seed", type=int, help="the seed of tests with random faults")
+    group.addoption(
+        "--seed",
+        type=int,
+        default=os.environ.get("OTTLA_SEED") or None,
+        help="the seed of tests with random faults, and the first one of simulations",
+    )
 
 
 def pytest_configure(config):
@@ -84,7 +95,8 @@ def includes_slow_tests(config):
 
 
 def pytest_report_header(config):
-    return [] if includes_slow_tests(config) else ["slow tests are deselected; --all includes them"]
+    lines = [f"seed {config.option.seed}; repeat with --seed={config.option.seed}"] if config.option.seed else []
+    return lines if includes_slow_tests(config) else [*lines, "slow tests are deselected; --all includes them"]
 
 
 def pytest_collection_modifyitems(config, items):

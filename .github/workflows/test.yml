@@ -7,6 +7,7 @@ on:
   workflow_call:
     inputs:
       all: { description: Also runs the slow tests, type: boolean, default: false }
+      seed: { description: The first seed of the slow tests instead of a new one, type: string, default: "" }
 
 permissions:
   contents: read
@@ -46,6 +47,8 @@ jobs:
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/local/.ghcup
       # The tests install Debian packages and create network namespaces, so they run as root.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" scripts/test ${{ inputs.all && '--all' || '' }}
+        env:
+          OTTLA_SEED: ${{ inputs.seed }}
 
   macos:
     runs-on: macos-15

@@ -15,8 +15,8 @@ def driver(request):
 
 
 @pytest.fixture(params=[1, *map(slow, range(2, 11))], ids="seed{}".format)
-def app(request, driver):
-    seed = request.config.option.seed or request.param
+def app(request, driver, first_seed):
+    seed = first_seed + request.param - 1
     with controlled_node(f"--chaos={seed}") as node, Application(node, driver, intervals="default") as app:
         yield app
 

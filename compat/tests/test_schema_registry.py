@@ -117,10 +117,10 @@ def test_console_consumer_decodes_the_records_of_all_languages(broker, written):
 
 
 @pytest.mark.needs("javac", "mvn")
-def test_random_avro_schemas_get_the_text_and_verdict_of_the_java_library(broker, pytestconfig, scale):
-    seed, count = pytestconfig.option.seed or 1, scale(250, 1000)
+def test_random_avro_schemas_get_the_text_and_verdict_of_the_java_library(broker, first_seed, scale):
+    count = scale(250, 1000)
     class_path = compile_java(avro_jars(), SOURCES / "AvroPairs.java")
-    output = run(jdk("java"), "-cp", [class_path], "AvroPairs", seed, count, text=False).stdout
+    output = run(jdk("java"), "-cp", [class_path], "AvroPairs", first_seed, count, text=False).stdout
     pairs = [json.loads(line) for line in output.splitlines()]
     assert len(pairs) == count
     # The shortest pair that fails is the easiest to understand.

@@ -28,8 +28,8 @@ SCHEDULE_RULES = {
 
 
 @pytest.mark.parametrize(("short", "long"), SIMULATIONS)
-def test_simulated_clusters_survive_their_faults(short, long, scale):
-    cargo(f"simulation {scale(short, long)}")
+def test_simulated_clusters_survive_their_faults(short, long, scale, first_seed):
+    cargo("simulation " + scale(short, f"{long} --from {first_seed}"))
 
 
 @pytest.mark.slow
@@ -39,8 +39,8 @@ def test_the_simulation_notices_each_rule_that_is_switched_off(focus):
 
 
 @pytest.mark.slow
-def test_random_schedules_find_no_race(scale):
-    cargo(f"schedules {scale('--seeds 300', '')}")
+def test_random_schedules_find_no_race(scale, first_seed):
+    cargo(f"schedules --from {first_seed} {scale('--seeds 300', '')}")
 
 
 @pytest.mark.slow
