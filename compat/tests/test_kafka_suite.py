@@ -7,6 +7,8 @@ import hashlib
 import itertools
 import os
 import re
+import warnings
+from xml.etree import ElementTree
 
 import pytest
 
@@ -17,7 +19,7 @@ from support.cargo import build_with_all_features
 from support.outputs import rows
 
 SUITE = COMPAT / "kafka-tests"
-OPTION = re.compile("alone|flaky|gssapi|no-http|tls|-.+")
+OPTION = re.compile("alone|flaky=.+|gssapi|no-http|tls|-.+")
 CLASSES = {
     name: list(itertools.takewhile(OPTION.fullmatch, rest))
     for name, *rest in rows((SUITE / "tests.txt").read_text())
@@ -35,25 +37,40 @@ def class_path():
     return compile_java(f"{SUITE}/resources:{jars}/*", *sorted(SUITE.rglob("*.java")))
 
 
-def with_marks(name):
-    marks = [pytest.mark.flaky(reason="see its line in tests.txt")] if "flaky" in CLASSES[name] else []
-    return pytest.param(name, marks=marks)
-
-
 @pytest.mark.slow
 @pytest.mark.needs("javac", "mvn")
-@pytest.mark.parametrize("name", [with_marks(name) for name in CLASSES])
+@pytest.mark.parametrize("name", CLASSES)
 def test_kafkas_test_class_passes(name, class_path, tmp_path):
     options = CLASSES[name]
-    env = {"OTTLA": build_with_all_features() if "gssapi" in options else ottla()}
-    env |= {variable: 1 for option, variable in [("alone", "ALONE"), ("no-http", "NO_HTTP")] if option in options}
     methods = [f"--exclude-methodname=^{name}#{option[1:]}$" for option in options if option.startswith("-")]
     if method := os.environ.get("KAFKA_TEST_METHOD"):
         methods = [f"--include-methodname=^{name}#{method}$"]
+    flaky = [option.removeprefix("flaky=") for option in options if option.startswith("flaky=")]
+    failed = failed_methods(name, methods, class_path, tmp_path / "first")
+    assert not [method for method in failed if not any(re.fullmatch(pattern, method) for pattern in flaky)]
+    for method in failed:
+        warnings.warn(f"{name}#{method} has failed, and is retried", stacklevel=1)
+        assert not failed_methods(name, [f"--include-methodname=^{name}#{method}$"], class_path, tmp_path / method)
+
+
+def failed_methods(name, filters, class_path, directory):
+    """Runs the methods of a class that pass JUnit's filters."""
+    options = CLASSES[name]
+    env = {"OTTLA": build_with_all_features() if "gssapi" in options else ottla()}
+    env |= {variable: 1 for option, variable in [("alone", "ALONE"), ("no-http", "NO_HTTP")] if option in options}
     # Generating TLS keys takes five times as long without the optimizing compiler.
     compiler = "" if "tls" in options else "-XX:TieredStopAtLevel=1"
     java = [jdk("java"), "-cp", class_path, f"-Dlog4j2.configurationFile={SUITE}/resources/log4j2.properties"]
-    result = run(java, JVM, compiler, JUNIT, "--select-class", name, methods, env=env, cwd=tmp_path, check=False)
+    directory.mkdir()
+    selection = ["--reports-dir=reports", "--select-class", name, *filters]
+    result = run(java, JVM, compiler, JUNIT, selection, env=env, cwd=directory, check=False)
     print(result.stdout, result.stderr[-3000:])
-    assert result.returncode == 0
-    assert re.search(r" [1-9]\d* tests successful", result.stdout)
+    # A failure around the methods, as in @AfterAll, belongs to none of them and is never retried.
+    assert re.search(r" 0 containers failed", result.stdout)
+    cases = ElementTree.parse(directory / "reports/TEST-junit-jupiter.xml").iter("testcase")
+    failed = {
+        re.match(r"\w+", case.get("name"))[0] for case in cases if case.findall("failure") or case.findall("error")
+    }
+    assert bool(failed) == (result.returncode != 0)
+    assert failed or re.search(r" [1-9]\d* tests successful", result.stdout)
+    return sorted(failed)
