@@ -1,6 +1,7 @@
 """Stores and prints figures. A figure has the rounds of each side, and says where it was measured."""
 
 import json
+import math
 import os
 import re
 import time
@@ -39,13 +40,15 @@ def ratios(reference, measured):
 
 
 def exceeded_limits(figures):
-    """The rows whose ratio, or whose figure if they have no reference, is above their `max`."""
+    """The rows that are above their `max` or their `max_figure`. rows.toml explains both."""
 
-    def value(sides):
-        return median(ratios(*sides)) if len(sides) == 2 else median(*sides)
+    def is_exceeded(row, sides):
+        figure = median(sides[-1])
+        value = median(ratios(*sides)) if len(sides) == 2 else figure
+        return value > row.get("max", math.inf) or figure > row.get("max_figure", math.inf)
 
-    limited = (name for name in figures if "max" in ROWS.get(name, {}))
-    return [name for name in limited if value(figures[name]["sides"].values()) > ROWS[name]["max"]]
+    limited = (name for name in figures if {"max", "max_figure"} & ROWS.get(name, {}).keys())
+    return [name for name in limited if is_exceeded(ROWS[name], list(figures[name]["sides"].values()))]
 
 
 def short(number):

@@ -81,7 +81,7 @@ class Peer(Client):
     def memory(self, field="Pss", file="smaps_rollup"):
         """Memory in MB. With "Pss", shared pages count once. "Anonymous" is the heap and the stacks."""
         texts = (Path(f"/proc/{pid}/{file}").read_text() for pid in self.pids())
-        return sum(int(re.search(rf"\n{field}:\s*(\d+)", text)[1]) for text in texts) / 1e3
+        return sum(int(re.search(rf"\n{field}:\s*(\d+)", text)[1]) for text in texts) * 1024 / 1e6
 
     def kbench(self, command, **options):
         """Runs the load generator. Returns its figures, the broker's CPU time, and figures derived from both."""

@@ -1,5 +1,7 @@
 """Draws the stored results into the README's chart and into docs/reference/performance.md."""
 
+import sys
+import textwrap
 from statistics import median
 
 import svg
@@ -12,7 +14,7 @@ PEERS = {"ottla": "Ottla", "kafka": "Kafka"}
 # The title, the unit, which direction is better, and the name of the figure in the results.
 PANELS = [
     ("Start on a formatted directory", "ms", "less", "start again: ms"),
-    ("Memory when idle", "MB", "less", "memory when idle: MB"),
+    ("Memory after first clients", "MB", "less", "memory after a first producer and group: MB"),
     ("Broker CPU per GB produced", "s", "less", "produce 1 KiB acks=1: broker CPU s/GB"),
     ("Broker CPU per GB consumed", "s", "less", "consume 1 KiB: broker CPU s/GB"),
     ("One producer, 1 KiB records", "MB/s", "more", "produce 1 KiB acks=1: MB/s"),
@@ -24,8 +26,9 @@ IDLE_PANELS = {
     "idle-p50": "Idle partitions: median latency",
     "idle-rest": "Idle partitions: CPU at rest",
     "idle-cpu-acls": "Idle partitions, ACLs: CPU per record",
-    "consumer": "A consumer's partitions: CPU per record",
-    "share": "The same for a share consumer",
+    "consumer": "Consumer like Java's: CPU per record",
+    "consumer-sessionless": "Consumer like librdkafka's: CPU per record",
+    "share": "Share consumer: CPU per record",
     "connections": "Idle connections: CPU per record",
     "groups": "Idle groups: CPU per commit",
 }
@@ -33,9 +36,10 @@ TRAFFIC_PANELS = {
     "bare-produce": "Bare produce: CPU",
     "bare-fetch": "Bare fetch: CPU",
     "spread": "Produce over {busy_partitions:,} partitions: CPU",
+    "spread-new": "The same with new partitions",
     "flush-kafka": "Flushed records (more is better)",
     "start": "Start",
-    "memory": "Memory when idle",
+    "memory": "Memory after a first producer and group",
 }
 
 
@@ -52,6 +56,7 @@ def write():
         draw_rows(figures, TRAFFIC_PANELS, "traffic-cost", "Ottla against the machine's limits and other brokers"),
         table(head, (cells(name, figures[name]) for name in ROWS if name not in replicated)),
         table(["phase of `restarts`", "seconds", "memory of all nodes after it, MB"], phases(figures)),
+        machines(figures),
     ]
     document = ROOT / "docs/reference/performance.md"
     before, rest = document.read_text().split(BEGIN)
@@ -59,6 +64,8 @@ def write():
 
 
 def draw_readme_chart(figures):
+    if len({figures[name]["machine"] for *_, name in PANELS}) > 1:
+        sys.exit("The figures of the README's chart are from different machines. Measure all of them again.")
     panels = []
     for title, unit, better, name in PANELS:
         figure = figures[name]
@@ -81,10 +88,20 @@ def draw_rows(figures, panel_titles, file, title):
         bars = {label: median(sides[label]) for label in reversed(sides)}
         ratio = f"{short(median(ratios(*sides.values())))} ×"
         panels.append(svg.Panel(panel_title.format(**figures[name]["sizes"]), ratio, ROWS[name]["unit"], bars))
-    dates, machines = (", ".join(sorted({figure[key] for figure in figures.values()})) for key in ("date", "machine"))
-    lines = svg.chart(title, panels, [f"Brokers and clients share {machines}. {dates}."], label_width=66, bar_width=190)
+    dates, cores = (" or ".join(sorted({figures[name][key] for name in panel_titles})) for key in ("date", "machine"))
+    lines = svg.chart(title, panels, [f"Brokers and clients share {cores}. {dates}."], label_width=66, bar_width=190)
     (ROOT / f"docs/images/{file}.svg").write_text("\n".join(lines))
     return f"![{title}](../images/{file}.svg)"
+
+
+def machines(figures):
+    """Says where the rows were measured, because only those of one machine can be compared with each other."""
+    rows = {}
+    for name in ROWS:
+        rows.setdefault(figures[name]["machine"], []).append(f"`{name}`")
+    usual, *others = sorted(rows, key=lambda machine: -len(rows[machine]))
+    exceptions = "".join(f", but {', '.join(rows[machine])} on {machine}" for machine in others)
+    return textwrap.fill(f"The rows were measured on {usual}{exceptions}.", 120, break_on_hyphens=False)
 
 
 def cells(name, figure):

@@ -4,23 +4,26 @@ import collections
 import contextlib
 import json
 import os
+import re
 import threading
 import time
 from statistics import median
 
 import psutil
+import requests
 
 import svg
 from figures import short
 from measurement import p99
 
-MEMORY, DESCRIPTORS, THREADS, DISK, FILES = "Memory, MB", "File descriptors", "Threads", "Disk, MB", "Files"
+HEAP, MEMORY = "Heap in use, MB", "Memory, MB"
+DESCRIPTORS, THREADS, DISK, FILES = "File descriptors", "Threads", "Disk, MB", "Files"
 LATENCY = "Latency of acks=all, ms"
 # Growth counts if it exceeds both a share of the earlier value, and the noise of that kind of figure.
 TOLERANCE = 0.1
-NOISE = {MEMORY: 2, DESCRIPTORS: 10, THREADS: 3, DISK: 10, FILES: 20}
+NOISE = {HEAP: 2, MEMORY: 2, DESCRIPTORS: 10, THREADS: 3, DISK: 10, FILES: 20}
 # A node lets the allocator keep 64 MiB of freed memory (crates/node/src/background/memory.rs). So its memory can rise
-# to about this many MB without a leak.
+# to about this many MB without a leak. The heap in use has no such allowance.
 MEMORY_WITHOUT_LEAK = 75
 
 
@@ -83,6 +86,8 @@ class Samples:
             with contextlib.suppress(psutil.Error):
                 for title, value in process_figures(node.popen.pid).items():
                     sample[title][label_of(node)] = value
+            with contextlib.suppress(requests.RequestException):
+                sample[HEAP][label_of(node)] = heap_in_use(node)
         sample[MEMORY]["clients"] = process_figures(os.getpid())[MEMORY]
         for label, directory in [*((label_of(node), node.data) for node in self.nodes), ("tier", self.tier)]:
             sizes = list(file_sizes(directory))
@@ -105,6 +110,12 @@ def process_figures(pid):
     process = psutil.Process(pid)
     memory = process.memory_info()
     return {MEMORY: (memory.rss - memory.shared) / 1e6, DESCRIPTORS: process.num_fds(), THREADS: process.num_threads()}
+
+
+def heap_in_use(node):
+    response = requests.get(f"http://{node.settings['ottla.http.listener']}/metrics", timeout=5)
+    response.raise_for_status()
+    return int(re.search(r"(?m)^ottla_heap_used_bytes (\d+)", response.text)[1]) / 1e6
 
 
 def file_sizes(directory):

@@ -20,7 +20,6 @@ from peers import many_topics
 
 # The scrub would add its own reads.
 NO_SCRUB = {"ottla.log.verify.bytes.per.second": 0}
-MIN_REFERENCE_MS = 100
 
 
 def bench_moves(bench):
@@ -64,7 +63,7 @@ def compare_longest_writes(bench, row, cluster, topics):
 
     def measure(work):
         clients = [BareClient(cluster, topic) for topic in topics]
-        times = [MIN_REFERENCE_MS if work is rest else 0]
+        times = []
         with repeating(lambda: times.extend(milliseconds(client.produce) for client in clients), pause=0.005):
             work()
         return {row: max(times)}
@@ -170,18 +169,26 @@ def bench_metrics(bench):
 
 
 def bench_distance(bench):
-    """The row `distance`, with Kafka as the reference."""
+    """The rows `distance` and `distance-librdkafka`, with Kafka as the reference."""
+    records = int(20 * bench.options.megabytes)
 
-    def measure(cluster):
-        options = f"--topic t --num-records {int(20 * bench.options.megabytes)} --record-size 1000 --throughput -1"
+    def java(cluster):
+        options = f"--topic t --num-records {records} --record-size 1000 --throughput -1"
         output = cluster.kafka_tool("producer-perf-test", options)
         return {"distance": float(re.findall(r"([\d.]+) records/sec", output)[-1]) / 1000}
+
+    def librdkafka(cluster):
+        like_java = dict(acks="all", idempotent="true", batch=16384, size=1000)
+        result = cluster.kbench("produce", topic="t", partitions=1, bytes=1000 * records, secs=60, **like_java)
+        assert not result["failed"], result
+        return {"distance-librdkafka": result["MB/s"]}
 
     clusters = {name.title(): distant_brokers(bench, name, delay=0.01) for name in ("kafka", "ottla")}
     for cluster in clusters.values():
         cluster.start()
         cluster.with_topics(t=1)
-    bench.compare(measure, clusters, warm_ups=3)
+    bench.compare(java, clusters, warm_ups=3)
+    bench.compare(librdkafka, clusters, warm_ups=0)
 
 
 def bench_stop(bench):

@@ -5,12 +5,12 @@ import itertools
 import time
 from statistics import median
 
-from harness import wait_for_value
+from harness import free_port, wait_for_value
 from harness.checked_load import CheckedLoad, broker_settings
 from harness.keystores import TLS_LISTENERS, KeyStores
 from harness.paths import TARGET
 from measurement import progress
-from samples import DESCRIPTORS, DISK, FILES, LATENCY, MEMORY, THREADS, Samples, keeps_growing, label_of, trend
+from samples import DESCRIPTORS, DISK, FILES, HEAP, LATENCY, MEMORY, THREADS, Samples, keeps_growing, label_of, trend
 
 RATE = 600
 # Longer than a reader may stall, so that retention deletes no record that is still to be read.
@@ -34,7 +34,7 @@ BOUNDED = {
 
 
 def bench_cluster(bench):
-    """Fails if a record is lost, or if memory, descriptors, threads or disk use keep growing."""
+    """Fails if a record is lost, or if the heap, memory, descriptors, threads or disk use keep growing."""
     options, tier = bench.options, bench.dir / "tier"
     peer = start_cluster(bench, tier)
     cluster = peer.cluster
@@ -60,6 +60,8 @@ def start_cluster(bench, tier):
     settings = broker_settings(tier) | BOUNDED | TLS_LISTENERS | stores.java("broker")
     peer = bench.peer(settings=settings, brokers=3, controllers=0)
     stores.give_to_clients(peer.cluster, *peer.nodes)
+    for node in peer.nodes:
+        node.settings["ottla.http.listener"] = f"127.0.0.1:{free_port()}"
     bench.enter_context(peer.cluster)
     return peer
 
@@ -111,9 +113,12 @@ def latency_figures(samples):
 
 
 def judge_growth(bench, samples, survivor):
+    bench.record(
+        "Ottla", {"largest heap in use: MB": max(value for _, value in samples.lines[HEAP][label_of(survivor)])}
+    )
     if bench.options.minutes < WARM_UP_MINUTES + MIN_JUDGED_MINUTES:
         return bench.record("Ottla", {"growth": "not judged, because the run is too short"})
-    judged = [(title, label_of(survivor)) for title in (MEMORY, DESCRIPTORS, THREADS)]
+    judged = [(title, label_of(survivor)) for title in (HEAP, MEMORY, DESCRIPTORS, THREADS)]
     judged += [(title, label) for title in (DISK, FILES) for label in samples.lines[title]]
     for title, label in judged:
         thirds = samples.thirds(title, label, since=WARM_UP_MINUTES)

@@ -3,13 +3,17 @@
 import shutil
 import time
 
-from harness import run
+from confluent_kafka import Consumer, Producer
+
+from harness import run, wait_until
 from measurement import milliseconds
 from peers import many_topics, wait_for_brokers
 
+FIRST_RECORDS = 100
+
 
 def bench_empty(bench):
-    """Start, restart, idle cost and size of each of --peers."""
+    """Start, restart, idle CPU, memory and size of each of --peers."""
     seconds = bench.options.seconds
 
     def measure(name):
@@ -17,7 +21,7 @@ def bench_empty(bench):
         figures = {"start in an empty folder: ms": milliseconds(peer.start)}
         time.sleep(2 * seconds)
         figures["CPU when idle: % of a core"] = idle_percent(peer, 3 * seconds)
-        figures["memory when idle: MB"] = peer.memory()
+        figures["memory after a first producer and group: MB"] = memory_after_first_clients(peer)
         peer.stop()
         figures["start again: ms"] = milliseconds(peer.start)
         peer.stop()
@@ -33,8 +37,7 @@ def bench_against_kfake(bench):
     def measure(name):
         peer = bench.peer(name)
         start = milliseconds(peer.start)
-        time.sleep(bench.options.seconds)
-        memory = peer.memory()
+        memory = memory_after_first_clients(peer)
         peer.stop()
         return {"start": start, "memory": memory}
 
@@ -87,6 +90,26 @@ def bench_cluster(bench):
         late.format()
         bench.record("Ottla", figures | {"a broker joins many topics: ms": milliseconds(join, late, 4)})
         peer.close()
+
+
+def memory_after_first_clients(peer):
+    """Right after a start, a broker has not yet loaded the code for records and groups, or created their state."""
+    peer.request_topics({"first": 6})
+    producer = Producer(peer.client_config({"enable.idempotence": True}))
+    for number in range(FIRST_RECORDS):
+        producer.produce("first", bytes(1024), partition=number % 6)
+    assert producer.flush(60) == 0
+    with Consumer(peer.client_config({"group.id": "first", "auto.offset.reset": "earliest"})) as consumer:
+        consumer.subscribe(["first"])
+        records = []
+
+        def has_all():
+            records.extend(record for record in consumer.consume(FIRST_RECORDS, 0.1) if not record.error())
+            return len(records) == FIRST_RECORDS
+
+        wait_until(has_all, "the group has read all records")
+        consumer.commit(asynchronous=False)
+        return peer.memory()
 
 
 def idle_percent(peer, seconds):

@@ -88,7 +88,7 @@ def bench_memory(bench):
         with ThreadPoolExecutor(readers) as pool:
             counts = list(pool.map(lambda start: topic.read_for(6 * bench.options.seconds, start), starts))
         return {
-            "peak memory, MiB": topic.peer.memory("VmHWM", "status") / 1.024,
+            "peak memory, MiB": topic.peer.memory("VmHWM", "status") * 1e6 / 2**20,
             "MB/s of all readers": sum(counts) * RECORD_BYTES / 1e6 / (time.monotonic() - began),
             "readers that got nothing": counts.count(0),
         }
