@@ -2,6 +2,7 @@
 
 A line is `TOOL ARGUMENT...` or `INPUT | TOOL ARGUMENT...`. The lines of a file run in order, on a cluster of their own.
 The files in tools/kafka-4.4 have the options that Kafka 4.4 has added, and run with the tools of that release.
+Of a help, only the commands and options are compared, because Ottla has its own texts.
 
     @                        a letter that differs between both tools, so that each has its own topics and groups
     BOOT, CONTROLLER, DATA   the addresses and the log dir of the first node
@@ -26,14 +27,8 @@ import pytest
 from harness import COMPAT, KAFKA, Kafka, Node, Process, ottla, run, wait_until
 from harness.kafka import Toolbox
 from harness.settings import QUICK_GROUPS
-from support.tool_output import (
-    HMAC,
-    normalize,
-    without_additions,
-    without_ottla_notes,
-    without_stack_traces,
-    without_usage,
-)
+from support.tool_help import split_kafka_help, split_ottla_help
+from support.tool_output import HMAC, normalize, without_ottla_notes, without_stack_traces
 
 pytestmark = pytest.mark.needs("kafka")
 
@@ -121,33 +116,31 @@ class Comparison(contextlib.ExitStack):
         return [self.expand(argument, letter) for argument in shlex.split(command)]
 
     def run(self, run_tool, line, letter):
-        """Returns the exit status, the output and the errors as comparable lines."""
+        """Returns the exit status, the output, the errors and the options in a help as comparable lines."""
         input, _, command = line.rpartition(" | ")
         input = self.expand(input, letter)
         if "FILE" in command:
             self.placeholders["FILE"].write_text(unescape(input))
             input = ""
-        status, output, errors = run_tool(self.split(command, letter), input)
-        if self.toolbox.kafka is not KAFKA:
-            errors = without_usage(errors)
+        status, (output, printed), (errors, explained) = run_tool(self.split(command, letter), input)
         if hmacs := re.findall(HMAC, output):
             self.hmacs[letter] = hmacs[-1]
         # Java's stack traces repeat messages of the output.
         errors = "\n".join(error for error in errors.split("\n") if not error or error not in output)
-        return f"exit {status}\n--- output\n{normalize(output)}\n--- errors\n{normalize(errors)}\n".splitlines()
+        text = f"exit {status}\n--- output\n{normalize(output)}\n--- errors\n{normalize(errors)}\n--- options"
+        return text.splitlines() + printed + explained
 
     def kafka_tool(self, command, input):
         result = self.toolbox.run(command, input=input)
         output = without_stack_traces(result.stdout)
-        return result.returncode, output, without_stack_traces(result.stderr, output)
+        errors = without_stack_traces(result.stderr, output)
+        return result.returncode, split_kafka_help(output), split_kafka_help(errors)
 
     def ottla_tool(self, command, input):
         result = run(ottla(), f"kafka-{command[0]}", command[1:], input=unescape(input), check=False, timeout=60)
-        return (
-            result.returncode,
-            without_additions(result.stdout),
-            without_ottla_notes(without_additions(result.stderr)),
-        )
+        release = self.toolbox.kafka.release
+        errors = without_ottla_notes(result.stderr)
+        return result.returncode, split_ottla_help(result.stdout, release), split_ottla_help(errors, release)
 
     def prepare(self, line, letter):
         result = self.run(self.kafka_tool, line, letter)

@@ -6,6 +6,7 @@ use crate::cli::{start, testing};
 use crate::local_cluster::ClusterOptions;
 use clap::{Arg, ArgMatches, Command};
 use ottla_embedded::{Cluster, MAX_BROKERS, MAX_CONTROLLERS};
+use ottla_tools::usage::{Example, examples};
 use std::error::Error;
 use std::ffi::OsString;
 use std::net::SocketAddr;
@@ -27,6 +28,12 @@ node id, and status, help or quit.
 
 With one of its commands, as in `ottla cluster cluster-id`, this is Kafka's kafka-cluster.";
 
+#[rustfmt::skip]
+const EXAMPLES: &[Example] = &[
+    ("Run three brokers on the ports 9092 to 9094", "ottla cluster"),
+    ("Run five brokers and three controllers that keep no data", "ottla cluster --brokers 5 --controllers 3 --memory"),
+];
+
 /// Declares the options of `ottla cluster`. The highest `--port` leaves room for the ports of all brokers.
 pub fn command() -> Command {
     let number =
@@ -34,6 +41,7 @@ pub fn command() -> Command {
     Command::new(NAME)
         .about(ABOUT)
         .long_about(MORE)
+        .after_help(examples(EXAMPLES))
         .arg(
             number("brokers", "3")
                 .value_parser(clap::value_parser!(u16).range(1..=i64::from(MAX_BROKERS)))
@@ -122,4 +130,16 @@ pub fn options(matches: &ArgMatches) -> Result<ClusterOptions, Box<dyn Error>> {
         tests,
         until_input_ends,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_examples_are_valid() {
+        for (_, line) in EXAMPLES {
+            command().try_get_matches_from(line.split(' ').skip(1)).expect(line);
+        }
+    }
 }

@@ -78,6 +78,7 @@ fn help_prints_the_options_of_each_command() {
         let (help, own) = (tool::run(&format!("help {name}")), tool::run(&format!("{name} --help")));
         assert_eq!((help.code, help.errors.as_str()), (Some(0), ""), "{name}");
         assert_eq!(help.output.trim(), (own.output + &own.errors).trim(), "{name}");
+        assert!(help.output.contains(&format!("\nUsage: ottla {name} ")), "{help:?}");
     }
     assert!(tool::run("help topics").output.contains("--output <text|json>"));
     assert!(tool::run("help storage format").output.contains("--cluster-id"));

@@ -33,6 +33,8 @@ fn the_shell_offers_only_what_fits_the_position() {
         ("ottla search --fie", "--field"),
         ("ottla storage form", "format"),
         ("ottla storage format --stand", "--standalone"),
+        ("ottla mirror prom", "promote"),
+        ("ottla transactions forceTerminateTransaction --tr", "--transactionalId"),
         ("ottla share-groups --from", "--from-file"),
         ("ottla topics --bootstrap", "--bootstrap-server"),
         ("ottla topics --topic Cargo.t", ""),

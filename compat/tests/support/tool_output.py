@@ -70,19 +70,9 @@ def without_counters(text):
 
 
 def without_ottla_notes(errors):
-    """Removes a line that Kafka's tool only logs, Ottla's own options and hints, and warnings of a slow broker."""
+    """Removes a line that Kafka's tool only logs, Ottla's hints, and warnings of a slow broker."""
     errors = re.sub(r"\nottla: did you mean .*", "", errors)
-    return re.sub(r"(?m)^New offset .*\n?|\n\nOnly in Ottla: .*|^ottla: warning: cannot connect to .*\n", "", errors)
-
-
-def without_additions(text):
-    """Removes from Ottla's help the options and commands of Kafka 4.4."""
-    return re.sub(r"\n+New in Kafka 4\.4: .*", "", text)
-
-
-def without_usage(text):
-    """Removes the help that comes with an error. Ottla's is that of Kafka 4.3, and Kafka 4.4 has reworded it."""
-    return re.sub(r"(?ms)^usage: .*?(?=^[\w-]+: +error: )|^Option +Description.*", "", text)
+    return re.sub(r"(?m)^New offset .*\n?|^ottla: warning: cannot connect to .*\n", "", errors)
 
 
 def without_stack_traces(text, output=""):

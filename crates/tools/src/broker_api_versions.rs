@@ -6,9 +6,23 @@
 
 use crate::exit::ToolExit;
 use crate::options::Options;
+use crate::usage::{GENERAL, Usage};
 use crate::{admin, print_line};
 use ottla_messages::api_versions_response::ApiVersion;
 use std::collections::BTreeMap;
+
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla broker-api-versions",
+    about: "Show the API versions that each broker supports",
+    sections: &[GENERAL],
+    examples: &[
+        ("List the APIs of all brokers", "ottla broker-api-versions --bootstrap-server localhost:9092"),
+        ("Check that a login works",
+         "ottla broker-api-versions --bootstrap-server localhost:9092 --command-config client.properties"),
+    ],
+    ..Usage::EMPTY
+};
 
 /// The APIs of Kafka's own client: key, name, first and last version. A minus before the key marks APIs between
 /// brokers.
@@ -32,8 +46,8 @@ pub enum Release {
 }
 
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
-    let options = Options::parse(include_str!("help/broker-api-versions.txt"), &arguments)?;
-    options.help_or_version("This tool helps to retrieve broker version information.")?;
+    let options = Options::parse(&USAGE, &arguments)?;
+    options.help_or_version()?;
     options.require(&["bootstrap-server"])?;
     let mut client = admin(&options)?;
     let cluster = client.topics("metadata", None).await?;

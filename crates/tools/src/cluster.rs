@@ -3,6 +3,8 @@
 use crate::broker_api_versions::{self, Release};
 use crate::commands::{Arguments, NotRun};
 use crate::exit::ToolExit;
+use crate::usage::Number::Integer;
+use crate::usage::{SHORT_HELP, Section, Usage, command, exactly_one, option, section};
 use crate::{Bootstrap, connect, java_exceptions, print_line};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
@@ -12,16 +14,58 @@ use ottla_messages::unregister_controller_request::UnregisterControllerRequest;
 use ottla_messages::unregister_controller_response::UnregisterControllerResponse;
 use ottla_types::ErrorCode;
 
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla cluster",
+    about: "Show the id and the nodes of a cluster, and unregister nodes",
+    sections: &[section("Options", &[SHORT_HELP])],
+    commands: &[
+        command("cluster-id", "Print the cluster id", &[CONNECTION, OPTIONS]),
+        command("unregister", "Remove the registration of a broker that will not come back", &[
+            section("Broker", &[option("-i, --id <ID>", "Its node id").number(Integer).required()]),
+            CONNECTION,
+            OPTIONS,
+        ]),
+        command("list-endpoints", "List the brokers, or with --bootstrap-controller the controllers", &[
+            section("Brokers", &[option("--include-fenced-brokers", "Also list those that are fenced")]),
+            CONNECTION,
+            OPTIONS,
+        ]),
+        command("unregister-controller", "Remove the registration of a controller that will not come back", &[
+            section("Controller", &[option("-i, --id <ID>", "Its node id").number(Integer).required()]),
+            CONNECTION,
+            OPTIONS,
+        ]).since_kafka_4_4(),
+        command("api-versions", "Show the API versions of each broker or controller", &[CONNECTION, OPTIONS])
+            .since_kafka_4_4(),
+    ],
+    examples: &[
+        ("Print the cluster id", "ottla cluster cluster-id --bootstrap-server localhost:9092"),
+        ("List all brokers, also those that are down",
+         "ottla cluster list-endpoints --bootstrap-server localhost:9092 --include-fenced-brokers"),
+        ("Forget broker 4", "ottla cluster unregister --bootstrap-server localhost:9092 --id 4"),
+    ],
+    ..Usage::EMPTY
+};
+
+#[rustfmt::skip]
+const CONNECTION: Section = exactly_one("Connection", &[
+    option("-b, --bootstrap-server <HOST:PORT,...>", "Brokers to connect to"),
+    option("-C, --bootstrap-controller <HOST:PORT,...>", "Controllers to connect to, instead of brokers"),
+]);
+
+#[rustfmt::skip]
+const OPTIONS: Section = section("Options", &[
+    option("-c, --command-config <FILE>", "Client properties, such as those for TLS and SASL"),
+    option("--config <FILE>", "Deprecated name of --command-config"),
+    SHORT_HELP,
+]);
+
 const OLD_CONFIG: &str =
     "Option --config has been deprecated and will be removed in a future version. Use --command-config instead.";
 
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
-    let help = include_str!("help/cluster.txt");
-    let arguments = Arguments::parse(help, &arguments, &[("--id", "Integer")]).map_err(|wrong| match wrong {
-        // Kafka's tool prints the help to standard output, but exits with an error code.
-        NotRun::Help(help) => ToolExit::failed_openly(help.trim_end()),
-        wrong => wrong.into(),
-    })?;
+    let arguments = Arguments::parse(&USAGE, &arguments).map_err(NotRun::failing_after_help)?;
     let config = match (arguments.text("--config"), arguments.text("--command-config")) {
         (Some(_), Some(_)) => {
             return Err(ToolExit::failed(

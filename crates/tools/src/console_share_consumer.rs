@@ -2,10 +2,11 @@
 //!
 //! The records are printed as by the console consumer. They are acknowledged only after the output was flushed.
 
-use crate::console_consumer::arguments::{formatter, group, renamed_options};
+use crate::console_consumer::arguments::{CONSUMER, FORMATTERS, PRINTING, formatter, group, renamed_options};
 use crate::console_consumer::{Printer, Source, processed};
 use crate::exit::ToolExit;
 use crate::options::Options;
+use crate::usage::{Usage, at_most_one, option, section};
 use crate::{log_error, print_error, properties};
 use ottla_client::client::consumer::chunk::FetchedRecord;
 use ottla_client::client::consumer::settings::ConsumerSettings;
@@ -14,17 +15,47 @@ use ottla_client::client::failure::ClientError;
 use ottla_config::Properties;
 use ottla_system::Instant;
 
-const HELP: &str = include_str!("help/console-share-consumer.txt");
-const PURPOSE: &str =
-    "This tool helps to read data from Kafka topics using share groups and outputs it to standard output.";
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla console-share-consumer",
+    about: "Consume records in a share group and print them",
+    sections: &[
+        section("Reading", &[
+            option("--topic <NAME>", "The topic to read").required(),
+            option("--group <ID>", "The share group [default: console-share-consumer]"),
+            option("--reject-message-on-error", "Reject a record that cannot be formatted, and go on"),
+        ]),
+        at_most_one("Instead of accepting each record", &[
+            option("--release", "Hand it back for another delivery"),
+            option("--reject", "Mark it as failed, so that it is not delivered again"),
+        ]),
+        PRINTING,
+        CONSUMER,
+        section("Deprecated", &[
+            option("--consumer-config <FILE>", "Old name of --command-config"),
+            option("--consumer-property <KEY=VALUE>", "Old name of --command-property"),
+            option("--property <KEY=VALUE>", "Old name of --formatter-property"),
+        ]),
+    ],
+    notes: FORMATTERS,
+    examples: &[
+        ("Take records from a queue",
+         "ottla console-share-consumer --bootstrap-server localhost:9092 --topic jobs --group workers"),
+        ("Look at one record and its delivery count, and hand it back",
+         "ottla console-share-consumer --bootstrap-server localhost:9092 --topic jobs --group workers --max-messages \
+          1 --release --formatter-property print.delivery=true"),
+    ],
+    ..Usage::EMPTY
+};
+
 /// The Java class that log lines name as their source.
 const LOGGER: &str = "org.apache.kafka.tools.consumer.ConsoleShareConsumer";
 /// The default of the group id and of the client id.
 const NAME: &str = "console-share-consumer";
 
 pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
-    let options = Options::parse_or_explain(HELP, &words)?;
-    options.help_or_version(PURPOSE)?;
+    let options = Options::parse_or_explain(&USAGE, &words)?;
+    options.help_or_version()?;
     let topic = options.text("topic")?;
     let topic = topic.ok_or_else(|| options.usage("--topic is a required argument"))?;
     options.require(&["bootstrap-server"])?;

@@ -6,6 +6,8 @@
 use crate::exit::ToolExit;
 use crate::numbers::{fixed, megabytes};
 use crate::options::Options;
+use crate::usage::Number::Long;
+use crate::usage::{GENERAL, Usage, exactly_one, option, section};
 use crate::{date, print_line, properties};
 use ottla_client::client::consumer::chunk::FetchedRecord;
 use ottla_client::client::consumer::settings::ConsumerSettings;
@@ -18,15 +20,53 @@ use ottla_types::Timestamp;
 use ottla_types::clock::milliseconds;
 use std::time::Duration;
 
-const HELP: &str = include_str!("help/consumer-perf-test.txt");
-const PURPOSE: &str = "This tool is used to verify the consumer performance.";
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla consumer-perf-test",
+    about: "Measure consumer throughput",
+    sections: &[
+        exactly_one("Topics", &[
+            option("--topic <NAME>", "The topic to read"),
+            option("--include <REGEX>", "Read all topics whose whole name matches"),
+        ]),
+        exactly_one("Amount", &[
+            option("--num-records <N>", "End once this many records are read"),
+            option("--messages <N>", "Deprecated name of --num-records"),
+        ]),
+        section("Reading", &[
+            option("--group <ID>", "The group to join [default: a new one]"),
+            option("--from-latest", "Where the group has no offset, begin at the end of the log"),
+            option("--timeout [MS]", "Give up if no record arrives for this long [default: 10000]").number(Long),
+            option("--fetch-size <BYTES>", "Sets max.partition.fetch.bytes [default: 1048576]"),
+            option("--socket-buffer-size <BYTES>", "Has no effect"),
+            option("--command-property <KEY=VALUE>", "A consumer property, which wins over the file; can be repeated"),
+            option("--consumer.config <FILE>", "Deprecated name of --command-config"),
+        ]),
+        section("Output", &[
+            option("--show-detailed-stats", "Print a line for each interval, instead of one at the end"),
+            option("--reporting-interval <MS>", "The length of that interval [default: 5000]"),
+            option("--date-format <PATTERN>", "How times are printed [default: yyyy-MM-dd HH:mm:ss:SSS]"),
+            option("--hide-header", "Leave out the titles of the columns"),
+            option("--print-metrics", "Has no effect"),
+        ]),
+        GENERAL,
+    ],
+    examples: &[
+        ("Read a million records",
+         "ottla consumer-perf-test --bootstrap-server localhost:9092 --topic test --num-records 1000000"),
+        ("Watch the throughput second by second",
+         "ottla consumer-perf-test --bootstrap-server localhost:9092 --topic test --num-records 1000000 \
+          --show-detailed-stats --reporting-interval 1000"),
+    ],
+    ..Usage::EMPTY
+};
 
 /// Time limit of a single poll.
 const POLL: Duration = Duration::from_millis(100);
 
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
-    let options = Options::parse_or_explain(HELP, &arguments)?;
-    options.help_or_version(PURPOSE)?;
+    let options = Options::parse_or_explain(&USAGE, &arguments)?;
+    options.help_or_version()?;
     options.require(&["bootstrap-server"])?;
     options.exactly_one(&["topic", "include"])?;
     options.exactly_one(&["messages", "num-records"])?;

@@ -5,6 +5,8 @@
 
 use crate::exit::ToolExit;
 use crate::options::Options;
+use crate::usage::Number::Long;
+use crate::usage::{BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Usage, VERSION, exactly_one, option, section};
 use crate::{admin, date, java_exceptions, print_line, print_without_newline};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -23,12 +25,48 @@ use ottla_messages::renew_delegation_token_request::RenewDelegationTokenRequest;
 use ottla_messages::renew_delegation_token_response::RenewDelegationTokenResponse;
 use ottla_types::Timestamp;
 
-const PURPOSE: &str = "This tool helps to create, renew, expire, or describe delegation tokens.";
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla delegation-tokens",
+    about: "Create, renew, expire and describe delegation tokens",
+    sections: &[
+        exactly_one("Actions", &[
+            option("--create", "Create a token; needs --max-life-time-period"),
+            option("--renew", "Extend a token; needs --hmac and --renew-time-period"),
+            option("--expire", "End a token early; needs --hmac and --expiry-time-period"),
+            option("--describe", "Print the tokens of --owner-principal"),
+        ]),
+        section("Token", &[
+            option("--hmac [BASE64]", "The token's HMAC, as --create has printed it"),
+            option("--owner-principal [TYPE:NAME]", "The owner. A new token is otherwise your own"),
+            option("--renewer-principal [TYPE:NAME]", "Who else may renew the new token; can be repeated"),
+            option("--max-life-time-period [MS]", "How long renewals can keep it alive; -1 for the broker's limit")
+                .number(Long),
+            option("--renew-time-period [MS]", "How long it is valid from now; -1 for the broker's default")
+                .number(Long),
+            option("--expiry-time-period [MS]", "How long it stays valid; -1 ends it at once").number(Long),
+        ]),
+        section("General options", &[BOOTSTRAP_SERVER.required(), COMMAND_CONFIG.required(), HELP, VERSION]),
+    ],
+    examples: &[
+        ("Create a token for the user in alice.properties",
+         "ottla delegation-tokens --bootstrap-server localhost:9092 --command-config alice.properties --create \
+          --max-life-time-period -1"),
+        ("List that user's tokens",
+         "ottla delegation-tokens --bootstrap-server localhost:9092 --command-config alice.properties --describe \
+          --owner-principal User:alice"),
+        ("End a token",
+         "ottla delegation-tokens --bootstrap-server localhost:9092 --command-config alice.properties --expire \
+          --hmac \"$HMAC\" --expiry-time-period -1"),
+    ],
+    ..Usage::EMPTY
+};
+
 const ACTIONS: [&str; 4] = ["create", "renew", "expire", "describe"];
 
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
-    let options = Options::parse(include_str!("help/delegation-tokens.txt"), &arguments)?;
-    options.help_or_version(PURPOSE)?;
+    let options = Options::parse(&USAGE, &arguments)?;
+    options.help_or_version()?;
     check(&options)?;
     let mut client = admin(&options)?;
     if options.has("create") {

@@ -5,6 +5,7 @@
 
 use crate::exit::ToolExit;
 use crate::options::Options;
+use crate::usage::{GENERAL, Usage, option, section};
 use crate::{admin, java_exceptions, java_order, print_line, text_of};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{Leaders, TopicPartition, by_topic};
@@ -19,7 +20,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use tokio::time::sleep;
 
-const PURPOSE: &str = "This tool helps to delete records of the given partitions down to the specified offset.";
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla delete-records",
+    about: "Delete the records of partitions up to given offsets",
+    sections: &[
+        section("Options", &[
+            option("--offset-json-file <FILE>", "The partitions, each with the first offset to keep").required(),
+        ]),
+        GENERAL,
+    ],
+    notes: "\
+The file looks like this. The offset -1 deletes all records up to the high watermark.
+  {\"partitions\": [{\"topic\": \"orders\", \"partition\": 0, \"offset\": 42}]}",
+    examples: &[
+        ("Delete what the file says",
+         "ottla delete-records --bootstrap-server localhost:9092 --offset-json-file offsets.json"),
+        ("The same with a login",
+         "ottla delete-records --bootstrap-server localhost:9092 --offset-json-file offsets.json --command-config \
+          client.properties"),
+    ],
+    ..Usage::EMPTY
+};
 
 /// The offset before which to delete, for each partition.
 type Offsets = BTreeMap<TopicPartition, i64>;
@@ -27,8 +49,8 @@ type Offsets = BTreeMap<TopicPartition, i64>;
 type Outcomes = Vec<(TopicPartition, Result<i64, ClientError>)>;
 
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
-    let options = Options::parse(include_str!("help/delete-records.txt"), &arguments)?;
-    options.help_or_version(PURPOSE)?;
+    let options = Options::parse(&USAGE, &arguments)?;
+    options.help_or_version()?;
     options.require(&["bootstrap-server", "offset-json-file"])?;
     let mut client = admin(&options)?;
     let text = text_of(options.text("offset-json-file")?.unwrap_or_default())?;

@@ -6,6 +6,8 @@
 use crate::exit::ToolExit;
 use crate::numbers::fixed;
 use crate::options::Options;
+use crate::usage::Number::Integer;
+use crate::usage::{BOOTSTRAP_SERVER, HELP, Usage, VERSION, option, section};
 use crate::{print_line, properties};
 use ottla_client::client::consumer::chunk::FetchedRecord;
 use ottla_client::client::consumer::settings::ConsumerSettings;
@@ -26,8 +28,39 @@ use ottla_system::locks::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 
-const HELP: &str = include_str!("help/e2e-latency.txt");
-const PURPOSE: &str = "This tool measures end-to-end latency in Kafka by sending messages and timing their reception.";
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla e2e-latency",
+    about: "Measure end-to-end latency from producer to consumer, with one record at a time",
+    sections: &[
+        section("Options", &[
+            option("--topic <NAME>", "A topic that nothing else writes to; created if it is missing").required(),
+            option("--num-records <N>", "How many records to send").required(),
+            option("--producer-acks <1|all>", "Which replicas must acknowledge a record").required(),
+            option("--record-size <BYTES>", "Size of each value").required(),
+            option("--record-key-size [BYTES]", "Size of each key [default: 0]").number(Integer),
+            option("--num-headers [N]", "Headers in each record [default: 0]").number(Integer),
+            option("--record-header-key-size [BYTES]", "Size of a header's key [default: 0]").number(Integer),
+            option("--record-header-size [BYTES]", "Size of a header's value, or -1 for null [default: 0]")
+                .number(Integer),
+        ]),
+        section("General options", &[
+            BOOTSTRAP_SERVER.required(),
+            option("--command-config [FILE]", "Client properties, such as those for TLS and SASL"),
+            HELP,
+            VERSION,
+        ]),
+    ],
+    examples: &[
+        ("Measure with small records",
+         "ottla e2e-latency --bootstrap-server localhost:9092 --topic test --num-records 10000 --producer-acks all \
+          --record-size 100"),
+        ("Measure with large records and headers",
+         "ottla e2e-latency --bootstrap-server localhost:9092 --topic test --num-records 1000 --producer-acks 1 \
+          --record-size 100000 --num-headers 4 --record-header-size 32"),
+    ],
+    ..Usage::EMPTY
+};
 
 /// Time limit for the arrival of a record.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -54,8 +87,8 @@ struct Sizes {
 }
 
 pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
-    let options = Options::parse_or_explain(HELP, &named(words)?)?;
-    options.help_or_version(PURPOSE)?;
+    let options = Options::parse_or_explain(&USAGE, &named(words)?)?;
+    options.help_or_version()?;
     options.require(&[
         "bootstrap-server",
         "topic",
@@ -126,7 +159,9 @@ fn named(words: Vec<String>) -> Result<Vec<String>, ToolExit> {
     let is_named = words
         .iter()
         .any(|word| POSITIONS.iter().take(5).any(|name| name == word));
-    if words.is_empty() || is_named {
+    // Kafka's tool takes these for positional arguments, so its help is hard to get.
+    let is_question = words.iter().any(|word| word == "--help" || word == "--version");
+    if words.is_empty() || is_named || is_question {
         return Ok(words);
     }
     let count = words.len();

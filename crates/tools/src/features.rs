@@ -5,6 +5,11 @@
 
 use crate::commands::{Arguments, NotRun};
 use crate::exit::ToolExit;
+use crate::usage::Number::Integer;
+use crate::usage::{
+    BOOTSTRAP_CONTROLLER, BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionDeclaration, SHORT_HELP, Section, Usage, at_most_one,
+    command, option, section,
+};
 use crate::{Bootstrap, connect, feature_levels, java_exceptions, print_line};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
@@ -17,15 +22,67 @@ use ottla_node::format::features;
 use ottla_node::format::features::FEATURES;
 use std::collections::BTreeMap;
 
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla features",
+    about: "Describe, upgrade and downgrade features such as metadata.version",
+    sections: &[
+        at_most_one("Connection", &[BOOTSTRAP_SERVER, BOOTSTRAP_CONTROLLER]),
+        section("Options", &[COMMAND_CONFIG, SHORT_HELP]),
+    ],
+    commands: &[
+        command("describe", "Print the supported levels and the current level of each feature", &[section("Options", &[
+            option("--node-id <ID>", "The node to ask [default: any]").number(Integer),
+            SHORT_HELP,
+        ])]),
+        command("upgrade", "Raise the levels of features", &[LEVELS, section("Options", &[DRY_RUN, SHORT_HELP])]),
+        command("downgrade", "Lower the levels of features", &[LEVELS, DOWNGRADE]),
+        command("disable", "Set features to level 0", &[
+            section("Features", &[option("--feature <NAME>", "A feature; can be repeated")]),
+            DOWNGRADE,
+        ]),
+        command("version-mapping", "Print the feature levels of a release. Needs no cluster", &[section("Options", &[
+            option("--release-version <RELEASE>", "A release like 4.2 or 4.2-IV1 [default: 4.3-IV0]"),
+            SHORT_HELP,
+        ])]),
+        command("feature-dependencies", "Print what a feature level needs. Needs no cluster", &[section("Options", &[
+            option("--feature <NAME=LEVEL>", "A feature and its level; can be repeated").required(),
+            SHORT_HELP,
+        ])]),
+    ],
+    examples: &[
+        ("Show the current levels", "ottla features --bootstrap-server localhost:9092 describe"),
+        ("Check whether the cluster can use all features of a release",
+         "ottla features --bootstrap-server localhost:9092 upgrade --release-version 4.3 --dry-run"),
+        ("See which levels a release stands for", "ottla features version-mapping --release-version 4.3"),
+    ],
+    ..Usage::EMPTY
+};
+
+#[rustfmt::skip]
+const LEVELS: Section = section("New levels", &[
+    option("--release-version <RELEASE>", "For all features, the levels of a release like 4.2 or 4.2-IV1"),
+    option("--feature <NAME=LEVEL>", "For one feature; can be repeated"),
+    option("--metadata <RELEASE>", "Deprecated: for metadata.version alone"),
+]);
+
+const DRY_RUN: OptionDeclaration = option("--dry-run", "Only ask whether the cluster would accept the change");
+
+#[rustfmt::skip]
+const DOWNGRADE: Section = section("Options", &[
+    option("--unsafe", "Tell the controller that metadata may be lost. It can still refuse"),
+    DRY_RUN,
+    SHORT_HELP,
+]);
+
 // Upgrade types of the UpdateFeatures request.
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
-    let help = include_str!("help/features.txt");
     let mistake = |message: &str| ToolExit::failed(format!("Command line error: {message}. Type --help for help."));
-    let arguments = Arguments::parse(help, &arguments, &[("--node-id", "Integer")]).map_err(|wrong| match wrong {
+    let arguments = Arguments::parse(&USAGE, &arguments).map_err(|wrong| match wrong {
         NotRun::Mistake(wrong) => mistake(&wrong.message),
         wrong => wrong.into(),
     })?;

@@ -7,6 +7,7 @@ use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::output::Output;
 use crate::topics::{all_topics, pattern};
+use crate::usage::{GENERAL, Usage, option, section};
 use crate::{admin, java_exceptions, output, print_error, print_line};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
@@ -15,7 +16,34 @@ use ottla_types::topics::is_internal;
 use regex::Regex;
 use std::collections::BTreeMap;
 
-const PURPOSE: &str = "An interactive shell for getting topic-partition offsets.";
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla get-offsets",
+    about: "Show partition offsets: earliest, latest or by timestamp",
+    sections: &[
+        section("Options", &[
+            option("--time <TIME>",
+                "Milliseconds since 1970, or -1 to -6 by number or name: latest (the default), earliest, \
+                 max-timestamp, earliest-local, latest-tiered, earliest-pending-upload"),
+            option("--topic <REGEX>", "Only topics whose whole name matches"),
+            option("--partitions <N,...>", "Only these partitions"),
+            option("--topic-partitions <RULE,...>",
+                "Instead of these two: rules like orders, orders:1, orders:2- or orders:0-3. A range leaves out its \
+                 end"),
+            option("--exclude-internal-topics", "Leave out topics such as __consumer_offsets"),
+            output::OPTION,
+        ]),
+        GENERAL,
+    ],
+    examples: &[
+        ("Print where each partition of a topic ends",
+         "ottla get-offsets --bootstrap-server localhost:9092 --topic orders"),
+        ("Print where its first two partitions begin",
+         "ottla get-offsets --bootstrap-server localhost:9092 --topic-partitions orders:0-2 --time earliest"),
+    ],
+    ..Usage::EMPTY
+};
+
 /// Names of the special timestamps in ListOffsets: -1, -2 and so on.
 const TIMES: [&str; 6] = [
     "latest",
@@ -46,10 +74,9 @@ fn plain_error(ended: ToolExit) -> GetOffsetsError {
 }
 
 async fn show(arguments: &[String]) -> Result<(), GetOffsetsError> {
-    let options =
-        Options::parse_with(include_str!("help/get-offsets.txt"), &[output::OPTION], arguments).map_err(plain_error)?;
+    let options = Options::parse(&USAGE, arguments).map_err(plain_error)?;
     let format = Output::read(&options, &[]).map_err(GetOffsetsError::Ended)?;
-    options.help_or_version(PURPOSE).map_err(GetOffsetsError::Ended)?;
+    options.help_or_version().map_err(GetOffsetsError::Ended)?;
     options.require(&["bootstrap-server"]).map_err(GetOffsetsError::Ended)?;
     check_servers(&options).map_err(GetOffsetsError::Ended)?;
     if options.has("topic-partitions") && (options.has("topic") || options.has("partitions")) {

@@ -4,11 +4,30 @@
 use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::table::widest;
+use crate::usage::{BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, OptionDeclaration, Section, VERSION, option, section};
 use crate::{admin, java_exceptions, java_order, missing_config, print_error, print_line};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_messages::list_groups_response::ListedGroup;
 use std::time::Duration;
+
+// These options are also those of `kafka-consumer-groups`.
+pub const ALL_GROUPS: OptionDeclaration = option("--all-groups", "All groups of this tool's type");
+pub const MEMBERS: OptionDeclaration = option("--members", "Describe the members");
+pub const STATE: OptionDeclaration = option(
+    "--state [STATE,...]",
+    "Describe the state. With --list, add the state; a value selects groups by it",
+);
+pub const VERBOSE: OptionDeclaration = option("--verbose", "Describe with more columns, such as epochs");
+
+#[rustfmt::skip]
+pub const GENERAL: Section = section("General options", &[
+    BOOTSTRAP_SERVER.required(),
+    COMMAND_CONFIG,
+    option("--timeout <MS>", "Time limit for each call to the cluster [default: 30000]"),
+    HELP,
+    VERSION,
+]);
 
 pub const ACTIONS: [&str; 5] = ["list", "describe", "reset-offsets", "delete", "delete-offsets"];
 

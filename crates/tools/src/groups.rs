@@ -5,20 +5,42 @@
 
 use crate::exit::ToolExit;
 use crate::options::Options;
+use crate::usage::{GENERAL, Usage, option, section};
 use crate::{admin, java_order, missing_config, print_line};
 use ottla_messages::list_groups_response::ListedGroup;
 
-const PURPOSE: &str = "This tool helps to list groups of all types.";
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla groups",
+    about: "List groups of all types",
+    sections: &[
+        section("Options", &[
+            option("--list", "Print the id, type and protocol of each group").required(),
+            option("--consumer", "Only consumer groups of both protocols, and groups that just store offsets"),
+            option("--share", "Only share groups"),
+            option("--streams", "Only streams groups"),
+            option("--group-type <TYPE>", "Only groups of this type: classic, consumer, share or streams"),
+            option("--protocol <NAME>", "Only groups with this protocol type, such as consumer or connect"),
+        ]),
+        GENERAL,
+    ],
+    examples: &[
+        ("List all groups", "ottla groups --bootstrap-server localhost:9092 --list"),
+        ("Find consumers that still use the classic protocol",
+         "ottla groups --bootstrap-server localhost:9092 --list --group-type classic --protocol consumer"),
+    ],
+    ..Usage::EMPTY
+};
+
 /// The group types, spelled as the tool prints them.
 const TYPES: [&str; 4] = ["Classic", "Consumer", "Share", "Streams"];
 
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
-    let help = include_str!("help/groups.txt");
-    let options = Options::parse(help, &arguments).map_err(|ended| {
-        let text = ended.into_text();
-        ToolExit::failed(format!("{text}\n{}", help.trim_end_matches('\n')))
-    })?;
-    options.help_or_version(PURPOSE)?;
+    let options = Options::parse_or_explain(&USAGE, &arguments)?;
+    if !options.has("bootstrap-server") && !options.has("help") && !options.has("version") {
+        return Err(options.usage("Missing required option(s) [bootstrap-server]"));
+    }
+    options.help_or_version()?;
     if !options.has("list") {
         return Err(options.usage("Command must include exactly one action: --list."));
     }

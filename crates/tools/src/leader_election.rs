@@ -6,6 +6,7 @@
 use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::properties::in_file;
+use crate::usage::{GENERAL, Usage, exactly_one, option, section};
 use crate::{Bootstrap, connect, java_exceptions, java_order, print_line, text_of};
 use ottla_client::client::To;
 use ottla_client::client::failure::ClientError;
@@ -18,8 +19,36 @@ use std::collections::BTreeSet;
 use std::error::Error;
 use std::time::Duration;
 
-const PURPOSE: &str = "This tool attempts to elect a new leader for a set of topic partitions. The type of elections supported are preferred \
-                       replicas and unclean replicas.";
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla leader-election",
+    about: "Trigger a preferred or unclean leader election",
+    sections: &[
+        section("Election", &[
+            option("--election-type <TYPE>",
+                "preferred moves the leadership to the first replica. unclean gives a partition without a leader one \
+                 that is out of sync, which may lose records").required(),
+            option("--partition <N>", "The partition of --topic"),
+        ]),
+        exactly_one("Partitions", &[
+            option("--all-topic-partitions", "All that need such an election"),
+            option("--topic <NAME>", "One partition of this topic; needs --partition"),
+            option("--path-to-json-file <FILE>",
+                "Those in a file like {\"partitions\": [{\"topic\": \"orders\", \"partition\": 0}]}"),
+        ]),
+        GENERAL,
+        section("Deprecated", &[option("--admin.config <FILE>", "Old name of --command-config")]),
+    ],
+    examples: &[
+        ("Give the leaderships back to a broker that has restarted",
+         "ottla leader-election --bootstrap-server localhost:9092 --election-type preferred --all-topic-partitions"),
+        ("Bring a partition online, at the risk of losing records",
+         "ottla leader-election --bootstrap-server localhost:9092 --election-type unclean --topic orders --partition \
+          0"),
+    ],
+    ..Usage::EMPTY
+};
+
 const OLD_CONFIG: &str =
     "Option --admin.config has been deprecated and will be removed in a future version. Use --command-config instead.";
 /// The election types. The index is the type's code in the protocol.
@@ -31,8 +60,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 type Outcomes = Vec<(TopicPartition, Result<(), ClientError>)>;
 
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
-    let options = Options::parse(include_str!("help/leader-election.txt"), &arguments)?;
-    options.help_or_version(PURPOSE)?;
+    let options = Options::parse(&USAGE, &arguments)?;
+    options.help_or_version()?;
     check(&options)?;
     let kind = options.text("election-type")?.unwrap_or_default();
     let number = TYPES

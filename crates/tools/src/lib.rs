@@ -10,7 +10,7 @@
 //!
 //! The other modules are shared:
 //! - `options.rs` and `commands.rs` parse the two styles of command line that Kafka's tools have. Both read the
-//!   accepted options from the help texts in `help/`. `additions.rs` reads what Kafka 4.4 has added there.
+//!   tool's `USAGE`, which declares its options and examples. `usage/` has the types for that, and prints the help.
 //! - `java_exceptions.rs`, `java_order.rs`, `date.rs` and `numbers.rs` imitate what Java prints: exceptions, the order of hash
 //!   maps, dates and numbers.
 //! - `output.rs` and `progress.rs` add what Kafka's tools lack: `--output json`, and progress on a terminal.
@@ -24,7 +24,6 @@
 #![warn(clippy::unwrap_used)]
 
 mod acls;
-mod additions;
 mod balance;
 mod broker_api_versions;
 mod cluster;
@@ -82,6 +81,7 @@ mod throttle;
 pub mod topic_configs;
 mod topics;
 mod transactions;
+pub mod usage;
 mod verifiable_consumer;
 mod verifiable_producer;
 
@@ -90,6 +90,7 @@ use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::progress::print_error;
 pub use crate::progress::print_line;
+use crate::usage::Usage;
 use ottla_client::client::settings::ClientSettings;
 use ottla_client::client::{Client, diagnostics};
 use ottla_config::voters::Address;
@@ -110,6 +111,7 @@ type Running = Pin<Box<dyn Future<Output = Result<(), ToolExit>>>>;
 /// A tool. Its name is that of Kafka's script without `kafka-` and `.sh`.
 pub struct Tool {
     pub name: &'static str,
+    pub usage: &'static Usage,
     run: fn(Vec<String>) -> Running,
 }
 
@@ -118,11 +120,13 @@ macro_rules! tools {
         // All tools. Each line of the invocation below has the name and the module.
         pub static TOOLS: &[Tool] = &[$(Tool {
             name: $name,
+            usage: &$module::USAGE,
             run: |arguments| Box::pin($module::run(arguments)),
         }),*];
     };
 }
 
+// `packages/link-tools` reads the names, too.
 tools! {
     "acls" acls;
     "broker-api-versions" broker_api_versions;

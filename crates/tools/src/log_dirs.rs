@@ -5,6 +5,7 @@
 
 use crate::exit::ToolExit;
 use crate::options::Options;
+use crate::usage::{GENERAL, Usage, option, section};
 use crate::{admin, java_exceptions, java_order, print_line};
 use ottla_client::client::To;
 use ottla_client::client::failure::ClientError;
@@ -17,11 +18,29 @@ use ottla_text::json::Json;
 use ottla_types::NodeId;
 use std::collections::BTreeSet;
 
-const PURPOSE: &str = "This tool helps to query log directory usage on the specified brokers.";
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla log-dirs",
+    about: "Show the size of each replica by broker and log directory",
+    sections: &[
+        section("Options", &[
+            option("--describe", "Print the log dirs and their replicas as JSON, in the last line").required(),
+            option("--broker-list <ID,...>", "Only these brokers"),
+            option("--topic-list <NAME,...>", "Only these topics"),
+        ]),
+        GENERAL,
+    ],
+    examples: &[
+        ("Show all replicas", "ottla log-dirs --bootstrap-server localhost:9092 --describe"),
+        ("Show what one topic takes on broker 1",
+         "ottla log-dirs --bootstrap-server localhost:9092 --describe --broker-list 1 --topic-list orders"),
+    ],
+    ..Usage::EMPTY
+};
 
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
-    let options = Options::parse(include_str!("help/log-dirs.txt"), &arguments)?;
-    options.help_or_version(PURPOSE)?;
+    let options = Options::parse(&USAGE, &arguments)?;
+    options.help_or_version()?;
     options.require(&["bootstrap-server", "describe"])?;
     let mut client = admin(&options)?;
     let entries = |option| -> Result<_, ToolExit> {

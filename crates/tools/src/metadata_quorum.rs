@@ -6,6 +6,8 @@
 use crate::commands::Arguments;
 use crate::exit::ToolExit;
 use crate::properties::in_file;
+use crate::usage::Number::Integer;
+use crate::usage::{COMMAND_CONFIG, CONNECTION, OptionDeclaration, SHORT_HELP, Usage, command, option, section};
 use crate::{Bootstrap, cluster, connect, java_exceptions, print_line, table};
 use ottla_balance::Voter;
 use ottla_client::client::failure::ClientError;
@@ -23,12 +25,50 @@ use ottla_system as system;
 use ottla_types::{ErrorCode, Uuid};
 use std::path::Path;
 
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla metadata-quorum",
+    about: "Describe the KRaft quorum, add and remove controllers",
+    sections: &[
+        CONNECTION,
+        section("Options", &[COMMAND_CONFIG, SHORT_HELP]),
+    ],
+    commands: &[
+        command("describe", "Print the state of the quorum, with --status or --replication", &[section("Options", &[
+            option("--status", "Print the leader, the voters, the observers and the largest lag"),
+            option("--replication", "Print how far each node has copied the metadata log"),
+            option("--human-readable", "With --replication, print ages instead of timestamps"),
+            SHORT_HELP,
+        ])]),
+        command("add-controller", "Make the controller in --command-config a voter. Run it on that node", &[
+            section("Options", &[DRY_RUN, SHORT_HELP]),
+        ]),
+        command("remove-controller", "Take a voter out of the quorum", &[section("Options", &[
+            option("-i, --controller-id <ID>", "Its node id").number(Integer).required(),
+            option("-d, --controller-directory-id <ID>", "Its directory id, as describe prints it").required(),
+            option("--unregister", "Afterwards, also remove its registration").since_kafka_4_4(),
+            DRY_RUN,
+            SHORT_HELP,
+        ])]),
+    ],
+    examples: &[
+        ("Find the active controller", "ottla metadata-quorum --bootstrap-server localhost:9092 describe --status"),
+        ("Check whether a new controller has caught up",
+         "ottla metadata-quorum --bootstrap-server localhost:9092 describe --replication --human-readable"),
+        ("Make a new controller a voter",
+         "ottla metadata-quorum --bootstrap-server localhost:9092 --command-config controller.properties \
+          add-controller"),
+    ],
+    ..Usage::EMPTY
+};
+
+const DRY_RUN: OptionDeclaration = option("--dry-run", "Only print the change, without asking the cluster");
+
 /// The name under which the protocol addresses the metadata log. It has only partition 0.
 const TOPIC: &str = "__cluster_metadata";
 
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
-    let help = include_str!("help/metadata-quorum.txt");
-    let arguments = Arguments::parse(help, &arguments, &[("--controller-id", "Integer")])?;
+    let arguments = Arguments::parse(&USAGE, &arguments)?;
     let config = arguments.text("--command-config");
     if let Some(missing) = config.filter(|file| !Path::new(file).exists()) {
         return Err(ToolExit::failed(format!("Properties file {missing} does not exists!")));

@@ -1,82 +1,32 @@
 //! Parses the command lines of most Kafka tools.
 //!
-//! The help text declares the options: `--partitions <Integer: # of partitions>` requires a value, `--state [String]`
-//! may have one.
+//! The tool's `Usage` says which options there are, and which have a value. The tool itself checks for missing options
+//! and those that exclude each other, because each of Kafka's tools does that in its own order and words.
 //!
 //! Kafka parses these command lines with the library jopt-simple, whose messages are matched here. Names are passed
 //! without their dashes: `options.text("topic")`. Tools that have commands use `commands.rs` instead.
 
-use crate::additions;
 use crate::exit::ToolExit;
+use crate::usage::{OptionDeclaration, Usage, Value};
 use ottla_config::voters::parse_address;
 use std::fmt::Display;
 use std::str::FromStr;
 
-/// Title of the column to the right of the options.
-const DESCRIPTION: &str = "Description";
-
 /// A parsed command line.
 pub struct Options {
-    help: &'static str,
-    own: &'static [OwnOption],
-    declared: Vec<OptionDeclaration>,
-    /// The options in the order of the command line: index in `declared`, and the value if there is one.
-    given: Vec<(usize, Option<String>)>,
+    usage: &'static Usage,
+    /// The options in the order of the command line: the name, and the value if there is one.
+    given: Vec<(&'static str, Option<String>)>,
     /// Words that belong to no option.
     pub others: Vec<String>,
 }
 
-/// An option that Kafka's tool does not have. The help lists it below Kafka's text.
-pub struct OwnOption {
-    pub name: &'static str,
-    /// The placeholder for its value in the help. `None` if it takes no value.
-    pub value: Option<&'static str>,
-    pub about: &'static str,
-}
-
-/// An option of a tool.
-struct OptionDeclaration {
-    name: &'static str,
-    value: Value,
-    /// The help marks required options with an asterisk.
-    required: bool,
-}
-
-/// Whether an option has a value.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Value {
-    None,
-    /// The next word is the value, unless it looks like an option.
-    Optional,
-    /// An optional number. It may be negative, although it then looks like an option.
-    OptionalNumber,
-    /// The next word is the value, whatever it looks like.
-    Required,
-}
-
 impl Options {
-    /// Parses the command line against the options that `help` declares. One dash is as good as two, and words after
-    /// `--` belong to no option. Fails for an unknown option, a missing value, or a missing option that the help marks
-    /// as required. Errors have the words of Kafka's tools.
-    pub fn parse(help: &'static str, arguments: &[String]) -> Result<Options, ToolExit> {
-        Options::parse_with(help, &[], arguments)
-    }
-
-    /// Like `parse`, for a tool that has more options than Kafka's.
-    pub fn parse_with(
-        help: &'static str,
-        own: &'static [OwnOption],
-        arguments: &[String],
-    ) -> Result<Options, ToolExit> {
-        let more = own.iter().map(|option| OptionDeclaration {
-            name: option.name,
-            value: option.value.map_or(Value::None, |_| Value::Required),
-            required: false,
-        });
+    /// Parses the command line. One dash is as good as two, and words after `--` belong to no option. Fails for an
+    /// unknown option or a missing value, in the words of Kafka's tools.
+    pub fn parse(usage: &'static Usage, arguments: &[String]) -> Result<Options, ToolExit> {
         let mut options = Options {
-            help,
-            own,
-            declared: declared(help).into_iter().chain(more).collect(),
+            usage,
             given: Vec::new(),
             others: Vec::new(),
         };
@@ -91,21 +41,12 @@ impl Options {
                 },
             }
         }
-        let required = options.declared.iter().filter(|declared| declared.required);
-        let missing: Vec<&str> = required
-            .map(|declared| declared.name)
-            .filter(|name| !options.has(name))
-            .collect();
-        if !missing.is_empty() && !options.has("help") && !options.has("version") {
-            let missing = missing.join(", ");
-            return Err(ToolExit::failed(format!("Missing required option(s) [{missing}]")));
-        }
         Ok(options)
     }
 
     /// Like `parse`, for tools that print the help after an error.
-    pub fn parse_or_explain(help: &'static str, arguments: &[String]) -> Result<Options, ToolExit> {
-        Options::parse(help, arguments).map_err(|wrong| explained(help, wrong.into_text()))
+    pub fn parse_or_explain(usage: &'static Usage, arguments: &[String]) -> Result<Options, ToolExit> {
+        Options::parse(usage, arguments).map_err(|wrong| explained(usage, wrong.into_text()))
     }
 
     /// Reads one option, given without its dashes. Its value follows after `=`, or is taken from `rest`.
@@ -114,70 +55,61 @@ impl Options {
             Some((name, value)) => (name, Some(value.to_owned())),
             None => (option, None),
         };
-        let found = self.declared.iter().position(|declared| declared.name == name);
-        let index = found.ok_or_else(|| {
-            let meant = ottla_config::keys::closest(name, self.declared.iter().map(|declared| declared.name));
+        let declared = self.declared(name).ok_or_else(|| {
+            let meant = ottla_config::keys::closest(name, self.usage.options().map(OptionDeclaration::bare_name));
             // On a line of its own, so that Kafka's message stays the same.
             let hint = meant
                 .map(|meant| format!("\nottla: did you mean --{meant}?"))
                 .unwrap_or_default();
             ToolExit::failed(format!("{name} is not a recognized option{hint}"))
         })?;
-        let looks_like_an_option = |word: &&String| word.len() > 1 && word.starts_with('-');
-        let value = match self.declared[index].value {
+        let value = match declared.value() {
             Value::None => None,
-            Value::Required => match attached.or_else(|| rest.next().cloned()) {
+            // The next word is the value, whatever it looks like.
+            Value::Required | Value::Many => match attached.or_else(|| rest.next().cloned()) {
                 None => return Err(ToolExit::failed(format!("Option {name} requires an argument"))),
                 value => value,
             },
-            Value::Optional | Value::OptionalNumber if attached.is_some() => attached,
-            Value::Optional => match rest.as_slice().first() {
-                Some(next) if !looks_like_an_option(&next) => rest.next().cloned(),
-                _ => None,
-            },
-            Value::OptionalNumber => match rest.as_slice().first() {
-                Some(next) if next.parse::<i64>().is_ok() => rest.next().cloned(),
-                _ => None,
-            },
+            Value::Optional if attached.is_some() => attached,
+            Value::Optional => {
+                let is_value = rest.as_slice().first().is_some_and(|next| match declared.number {
+                    // A negative number is a value, although it looks like an option.
+                    Some(_) => next.parse::<i64>().is_ok(),
+                    None => next.len() <= 1 || !next.starts_with('-'),
+                });
+                if is_value { rest.next().cloned() } else { None }
+            }
         };
-        self.given.push((index, value));
+        self.given.push((declared.bare_name(), value));
         Ok(())
     }
 
     /// Whether the command line has no words at all.
-    pub fn is_empty(&self) -> bool {
+    fn is_empty(&self) -> bool {
         self.given.is_empty() && self.others.is_empty()
     }
 
-    /// Whether an option is given, with or without a value. Here and in the other methods, the help must declare
+    /// Whether an option is given, with or without a value. Here and in the other methods, the tool must declare
     /// `name`.
     pub fn has(&self, name: &str) -> bool {
-        let index = self.index(name);
-        self.given.iter().any(|(given, _)| *given == index)
+        self.values(name).next().is_some()
     }
 
     /// Returns all values of an option, in the order of the command line.
     pub fn texts(&self, name: &str) -> Vec<&str> {
-        let index = self.index(name);
-        let given = self.given.iter().filter(|(given, _)| *given == index);
-        given.filter_map(|(_, value)| value.as_deref()).collect()
+        self.values(name).flatten().collect()
     }
 
     /// Returns the names of all options that were given, in the order of the command line.
     pub fn names(&self) -> Vec<&'static str> {
-        let given = self.given.iter().filter_map(|(index, _)| self.declared.get(*index));
-        given.map(|declared| declared.name).collect()
+        self.given.iter().map(|(name, _)| *name).collect()
     }
 
     /// Returns the names and values of several options together, in the order of the command line. This is for options
     /// whose order among each other matters.
     pub fn mixed(&self, names: &[&str]) -> Vec<(&'static str, Option<&str>)> {
-        let named = |index: &usize| self.declared.get(*index).map(|declared| declared.name);
-        let given = self
-            .given
-            .iter()
-            .filter_map(|(index, value)| Some((named(index)?, value.as_deref())));
-        given.filter(|(name, _)| names.contains(name)).collect()
+        let given = self.given.iter().filter(|(name, _)| names.contains(name));
+        given.map(|(name, value)| (*name, value.as_deref())).collect()
     }
 
     /// Returns the value of an option, or `None` if the option is missing or has no value. Fails if there are several
@@ -218,15 +150,9 @@ impl Options {
 
     /// Ends the tool with the help or the version if the user asks for it. Without any arguments, prints the help, too.
     /// The exit code after the help is 1.
-    pub fn help_or_version(&self, purpose: &str) -> Result<(), ToolExit> {
+    pub fn help_or_version(&self) -> Result<(), ToolExit> {
         if self.is_empty() || self.has("help") {
-            let own = self.own.iter().map(|option| {
-                let value = option.value.map(|value| format!(" <{value}>")).unwrap_or_default();
-                format!("\n\nOnly in Ottla: --{}{value}  {}", option.name, option.about)
-            });
-            Err(ToolExit::failed(
-                self.usage(purpose).into_text() + &own.collect::<String>(),
-            ))
+            Err(ToolExit::failed(self.usage.help(None)))
         } else if self.has("version") {
             Err(ToolExit::version())
         } else {
@@ -266,7 +192,7 @@ impl Options {
 
     /// Returns an error that consists of the message and the help.
     pub fn usage(&self, wrong: impl Display) -> ToolExit {
-        explained(self.help, wrong)
+        explained(self.usage, wrong)
     }
 
     /// Checks that `--bootstrap-server` contains valid addresses.
@@ -282,92 +208,53 @@ impl Options {
         Err(self.usage(wrong))
     }
 
-    /// Returns the index of an option. A name that the help does not declare is a bug in the tool.
-    fn index(&self, name: &str) -> usize {
-        let found = self.declared.iter().position(|declared| declared.name == name);
-        debug_assert!(found.is_some(), "no option {name}");
-        found.unwrap_or(usize::MAX)
+    /// Returns an item for each time that an option is given. A name that is not declared is a bug in the tool.
+    fn values<'o>(&'o self, name: &str) -> impl Iterator<Item = Option<&'o str>> {
+        debug_assert!(self.declared(name).is_some(), "no option {name}");
+        let given = self.given.iter().filter(move |(given, _)| *given == name);
+        given.map(|(_, value)| value.as_deref())
+    }
+
+    fn declared(&self, name: &str) -> Option<&'static OptionDeclaration> {
+        self.usage.options().find(|option| option.bare_name() == name)
     }
 }
 
-pub fn explained(help: &str, wrong: impl Display) -> ToolExit {
-    ToolExit::failed(format!("{wrong}\n{}", help.trim_end_matches('\n')))
-}
-
-/// Reads the options in the left column of a help text, and the additions below it.
-fn declared(help: &'static str) -> Vec<OptionDeclaration> {
-    // The left column ends where the title of the right one begins. Descriptions may mention options, too, and must not
-    // be read.
-    let width = help
-        .lines()
-        .next()
-        .and_then(|header| header.find(DESCRIPTION))
-        .unwrap_or(0);
-    let mut declared: Vec<OptionDeclaration> = Vec::new();
-    for line in help.lines().take_while(|line| !additions::is_declaration(line)) {
-        let left = line.get(..width).unwrap_or(line);
-        let (required, left) = match left.strip_prefix("* ") {
-            Some(left) => (true, left),
-            None => (false, left),
-        };
-        let (option, value) = left.split_at(left.find(['<', '[']).unwrap_or(left.len()));
-        let name = option.trim_end().trim_start_matches('-');
-        if left.starts_with('-') && !name.is_empty() {
-            declared.push(OptionDeclaration {
-                name,
-                value: Value::None,
-                required,
-            });
-        }
-        // After a long name, the value is on the next line.
-        let Some(last) = declared.last_mut().filter(|last| last.value == Value::None) else {
-            continue;
-        };
-        last.value = match value.chars().next() {
-            Some('<') => Value::Required,
-            Some(_) if value.starts_with("[Long") || value.starts_with("[Integer") => Value::OptionalNumber,
-            Some(_) => Value::Optional,
-            None => Value::None,
-        };
-    }
-    declared.extend(additions::declared(help).map(|added| OptionDeclaration {
-        name: added.name.trim_start_matches('-'),
-        value: if added.has_value { Value::Required } else { Value::None },
-        required: false,
-    }));
-    declared
+fn explained(usage: &'static Usage, wrong: impl Display) -> ToolExit {
+    ToolExit::failed(format!("{}\n\n{}", wrong.to_string().trim_end(), usage.help(None)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::usage::{HELP, Number, option, section};
 
-    const HELP: &str = "\
-Option                             Description
-------                             -----------
---a-rather-long-name-of-an-option  Its value stands below.
-  <Integer: number>
---age [Long]                       Perhaps a number.
---flag                             No value.
---help                             Print usage information.
---state [String]                   Perhaps a value.
---topic <String: topic>            A value with --
-                                     flag in its description.
---version                          Display Kafka version.
-";
+    const USAGE: Usage = Usage {
+        sections: &[section(
+            "Options",
+            &[
+                option("--count <N>", ""),
+                option("--age [MS]", "").number(Number::Long),
+                option("--flag", ""),
+                option("--state [STATE]", ""),
+                option("--topic <NAME>", ""),
+                HELP,
+            ],
+        )],
+        ..Usage::EMPTY
+    };
 
     fn parse(line: &str) -> Result<Options, ToolExit> {
         let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-        Options::parse(HELP, &words)
+        Options::parse(&USAGE, &words)
     }
 
     #[test]
-    fn options_take_arguments_as_described_in_the_help() {
-        let options =
-            parse("--topic=a=b --state --flag --a-rather-long-name-of-an-option 7 rest --state x -- --flag").unwrap();
+    fn options_take_arguments_as_declared() {
+        let options = parse("--topic=a=b --state --flag --count 7 rest --state x -- --flag").unwrap();
         assert_eq!(options.text("topic"), Ok(Some("a=b")));
         assert_eq!(options.texts("state"), ["x"]);
-        assert_eq!(options.parsed("a-rather-long-name-of-an-option"), Ok(Some(7)));
+        assert_eq!(options.parsed("count"), Ok(Some(7)));
         assert!(options.has("flag") && options.has("state") && !options.has("help"));
         assert_eq!(options.others, ["rest", "--flag"]);
         let options = parse("--age -1 --flag --age --flag").unwrap();
@@ -385,14 +272,8 @@ Option                             Description
             said,
             "Found multiple arguments for option topic, but you asked for only one"
         );
-        let number = parse("--a-rather-long-name-of-an-option x").unwrap();
-        let said = number
-            .parsed::<i32>("a-rather-long-name-of-an-option")
-            .unwrap_err()
-            .into_text();
-        assert_eq!(
-            said,
-            "Cannot parse argument 'x' of option a-rather-long-name-of-an-option"
-        );
+        let number = parse("--count x").unwrap();
+        let said = number.parsed::<i32>("count").unwrap_err().into_text();
+        assert_eq!(said, "Cannot parse argument 'x' of option count");
     }
 }

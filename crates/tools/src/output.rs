@@ -4,16 +4,13 @@
 //! even where Kafka's tool prints them to standard output or exits with 0.
 
 use crate::exit::ToolExit;
-use crate::options::{Options, OwnOption};
+use crate::options::Options;
 use crate::print_line;
+use crate::usage::{OptionDeclaration, option};
 use ottla_text::json::Json;
 use std::fmt::Display;
 
-pub const OPTION: OwnOption = OwnOption {
-    name: "output",
-    value: Some("text|json"),
-    about: "With json, prints the result as one JSON array.",
-};
+pub const OPTION: OptionDeclaration = option("--output <text|json>", "With json, print one JSON array").only_in_ottla();
 
 /// How a tool prints its result.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -26,7 +23,7 @@ pub enum Output {
 impl Output {
     /// Reads `--output`. JSON is refused together with the actions in `without`, which have no result to print.
     pub fn read(options: &Options, without: &[&str]) -> Result<Output, ToolExit> {
-        match options.text(OPTION.name)? {
+        match options.text(OPTION.bare_name())? {
             None | Some("text") => Ok(Output::Text),
             Some("json") => match without.iter().find(|action| options.has(action)) {
                 Some(action) => Err(ToolExit::failed(format!(

@@ -5,6 +5,7 @@
 use crate::delete_records::leader_of;
 use crate::exit::ToolExit;
 use crate::own_options::{connection, flag, option};
+use crate::usage::{Example, examples};
 use crate::{Bootstrap, connect, print_line, run_to_end, shell_word};
 use clap::{ArgMatches, Command, value_parser};
 use ottla_client::client::failure::ClientError;
@@ -22,6 +23,14 @@ use std::io;
 use std::process::ExitCode;
 use std::time::Duration;
 use tokio::time::sleep;
+
+#[rustfmt::skip]
+const EXAMPLES: &[Example] = &[
+    ("Show which records are lost",
+     "ottla partitions accept-loss --bootstrap-server localhost:9092 --topic orders --partition 0 --dry-run"),
+    ("Give them up, after a question",
+     "ottla partitions accept-loss --bootstrap-server localhost:9092 --topic orders --partition 0"),
+];
 
 pub const NAME: &str = "partitions";
 
@@ -47,6 +56,7 @@ pub fn command() -> Command {
         ]);
     Command::new(NAME)
         .bin_name("ottla partitions")
+        .after_help(examples(EXAMPLES))
         .override_usage("ottla partitions accept-loss [OPTIONS]")
         .about("Give up lost records, so that a partition serves again")
         .subcommand_required(true)

@@ -3,6 +3,7 @@
 use crate::exit::ToolExit;
 use crate::own_options::{connection, flag, option, text};
 use crate::schemas::Schemas;
+use crate::usage::{Example, examples};
 use crate::{Bootstrap, connect, print_error, progress, properties, run_to_end};
 use clap::{ArgMatches, Command, value_parser};
 use ottla_client::client::{BACKOFF, diagnostics};
@@ -15,6 +16,16 @@ use std::io::{self, BufWriter, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
+const NOTES: &str =
+    "All conditions must hold. The exit code is 0 with matches, 1 without, and 2 if not all could be read.";
+
+#[rustfmt::skip]
+const EXAMPLES: &[Example] = &[
+    ("Find all records with a key", "ottla search --bootstrap-server localhost:9092 --topic orders --key 42"),
+    ("Find a customer's records of the last 15 minutes",
+     "ottla search --bootstrap-server localhost:9092 --topic orders --field customer.id=42 --since 15m"),
+];
+
 pub const NAME: &str = "search";
 const MAX_BATCH_BYTES: usize = 256 << 20;
 
@@ -22,9 +33,7 @@ pub fn command() -> Command {
     Command::new(NAME)
         .bin_name("ottla search")
         .about("Find records in a whole topic, and print them as JSON lines")
-        .after_help(
-            "All conditions must hold. The exit code is 0 with matches, 1 without, and 2 if not all could be read.",
-        )
+        .after_help(format!("{NOTES}\n\n{}", examples(EXAMPLES)))
         .args(connection())
         .args([
             option("topic", "NAME", "The topic to search").required(true),

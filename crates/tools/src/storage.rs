@@ -5,6 +5,7 @@
 
 use crate::commands::Arguments;
 use crate::exit::ToolExit;
+use crate::usage::{OptionDeclaration, SHORT_HELP, Usage, at_most_one, command, option, section};
 use crate::{feature_levels, print_line, server_properties};
 use ottla_config::BrokerConfig;
 use ottla_disk::storage::meta_properties;
@@ -16,12 +17,63 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::ExitCode;
 
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla storage",
+    about: "Format and inspect a node's log directories; generate a cluster id",
+    sections: &[section("Options", &[SHORT_HELP])],
+    commands: &[
+        command("info", "Print a node's log dirs, their ids and their problems", &[
+            section("Options", &[CONFIG, SHORT_HELP]),
+        ]),
+        command("format", "Prepare a node's log dirs for its first start", &[
+            section("Options", &[
+                CONFIG,
+                option("-t, --cluster-id <ID>", "The same id for all nodes, such as one from random-uuid").required(),
+                option("-g, --ignore-formatted", "Skip log dirs that are already formatted"),
+                RELEASE,
+                option("-f, --feature <NAME=LEVEL>", "A level that differs from the release's; can be repeated"),
+                option("-S, --add-scram <CREDENTIAL>",
+                    "A first user, as in 'SCRAM-SHA-256=[name=admin,password=secret]'; can be repeated"),
+                SHORT_HELP,
+            ]),
+            at_most_one("First voters, for a controller without controller.quorum.voters", &[
+                option("-s, --standalone", "This controller alone"),
+                option("-N, --no-initial-controllers", "None, because this controller joins an existing quorum"),
+                option("-I, --initial-controllers <VOTER,...>",
+                    "These, each as ID@HOST:PORT:DIRECTORY_ID. Give all of them the same list"),
+            ]),
+        ]),
+        command("version-mapping", "Print the feature levels of a release", &[
+            section("Options", &[RELEASE, SHORT_HELP]),
+        ]),
+        command("feature-dependencies", "Print what a feature level needs", &[section("Options", &[
+            option("-f, --feature <NAME=LEVEL>", "A feature and its level; can be repeated").required(),
+            SHORT_HELP,
+        ])]),
+        command("random-uuid", "Print a new id for a cluster or a directory", &[section("Options", &[SHORT_HELP])]),
+    ],
+    examples: &[
+        ("Make a cluster id", "ottla storage random-uuid"),
+        ("Format the first controller of a cluster",
+         "ottla storage format --config server.properties --cluster-id \"$CLUSTER_ID\" --standalone"),
+        ("Check a node's log dirs", "ottla storage info --config server.properties"),
+    ],
+    ..Usage::EMPTY
+};
+
+const CONFIG: OptionDeclaration = option("-c, --config <FILE>", "The node's server.properties").required();
+const RELEASE: OptionDeclaration = option(
+    "-r, --release-version <RELEASE>",
+    "Use the feature levels of a release like 4.2 [default: 4.3-IV0]",
+);
+
 pub const NAME: &str = "storage";
 
 /// Runs the command and returns the exit code.
 pub fn run(arguments: &[String]) -> ExitCode {
     let done = expanded(arguments).and_then(|words| {
-        let arguments = Arguments::parse(include_str!("help/storage.txt"), &words, &[])?;
+        let arguments = Arguments::parse(&USAGE, &words)?;
         World::with(|world| execute(&arguments, world)).map_err(ToolExit::failed)
     });
     done.unwrap_or_else(ToolExit::report)
@@ -231,7 +283,7 @@ mod tests {
     fn storage_options_are_accepted_in_short_and_long_forms() {
         let parse = |line: &str| {
             let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-            Arguments::parse(include_str!("help/storage.txt"), &words, &[])
+            Arguments::parse(&USAGE, &words)
         };
         for line in [
             "format -t X -c F -s",

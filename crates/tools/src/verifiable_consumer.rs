@@ -5,6 +5,8 @@
 
 use crate::commands::Arguments;
 use crate::exit::ToolExit;
+use crate::usage::Number::Integer;
+use crate::usage::{BOOTSTRAP_SERVER, COMMAND_CONFIG, SHORT_HELP, Usage, option, section};
 use crate::verifiable_producer::{config, event};
 use crate::{exit, log_error, print_line};
 use compact_str::CompactString;
@@ -18,14 +20,42 @@ use ottla_text::json::Json;
 use ottla_types::{LeaderEpoch, Offset};
 use std::time::Duration;
 
-const HELP: &str = include_str!("help/verifiable-consumer.txt");
-
-/// Options with numeric values, and their Java types.
-const NUMBERS: &[(&str, &str)] = &[
-    ("--max-messages", "Integer"),
-    ("--session-timeout", "Integer"),
-    ("--close-timeout", "Integer"),
-];
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla verifiable-consumer",
+    about: "Consume records and print rebalances and commits as JSON",
+    sections: &[
+        section("Options", &[
+            BOOTSTRAP_SERVER.required(),
+            option("--topic <NAME>", "The topic to read").required(),
+            option("--max-messages <N>", "End after this many records [default: never]").number(Integer),
+            option("--verbose", "Also print an event for each record"),
+            COMMAND_CONFIG,
+            option("--consumer.config <FILE>", "Deprecated name of --command-config"),
+            SHORT_HELP,
+        ]),
+        section("Group", &[
+            option("--group-id <ID>", "The group to join").required(),
+            option("--group-protocol <NAME>", "classic (the default) or consumer"),
+            option("--group-instance-id <ID>", "Join as a static member with this id"),
+            option("--group-remote-assignor <NAME>", "With the consumer protocol, the assignor to ask the broker for"),
+            option("--assignment-strategy <CLASS>", "Has no effect"),
+            option("--session-timeout <MS>", "With the classic protocol, sets session.timeout.ms").number(Integer),
+            option("--reset-policy <POLICY>", "Sets auto.offset.reset: earliest (the default), latest or none"),
+            option("--enable-autocommit", "Commit periodically and without events, not after each poll"),
+            option("--close-timeout <MS>", "Time limit for the last commit and for leaving [default: 30000]")
+                .number(Integer).since_kafka_4_4(),
+        ]),
+    ],
+    examples: &[
+        ("Watch a member of a group until Ctrl-C",
+         "ottla verifiable-consumer --bootstrap-server localhost:9092 --topic test --group-id check"),
+        ("Print 100 records, with the consumer protocol",
+         "ottla verifiable-consumer --bootstrap-server localhost:9092 --topic test --group-id check --group-protocol \
+          consumer --max-messages 100 --verbose"),
+    ],
+    ..Usage::EMPTY
+};
 
 /// Maximum number of records of one poll, as in Kafka's consumer.
 const AT_ONCE: u64 = 500;
@@ -54,10 +84,7 @@ struct PolledRecords {
 /// Consumes until it has enough records, an error occurs or a signal arrives. In each case it closes the consumer and
 /// prints `shutdown_complete`.
 pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
-    if words.is_empty() {
-        return Err(ToolExit::told(HELP.trim_end()));
-    }
-    let arguments = Arguments::parse_alone(HELP, &words, NUMBERS)?;
+    let arguments = Arguments::parse_alone(&USAGE, &words)?;
     let mut consumer = Consumer::new(settings(&arguments)?);
     let signal = system::stop_signal().map_err(ToolExit::failed)?;
     print_line(event("startup_complete", []));
@@ -97,7 +124,7 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
 
 /// Builds the consumer's settings. The options and their defaults win over the properties file.
 fn settings(arguments: &Arguments) -> Result<ConsumerSettings, ToolExit> {
-    let mut given = config(HELP, arguments, "--consumer.config")?;
+    let mut given = config(&USAGE, arguments, "--consumer.config")?;
     let protocol = arguments.text("--group-protocol").unwrap_or("classic");
     let is_classic = protocol.eq_ignore_ascii_case("classic");
     let options = [

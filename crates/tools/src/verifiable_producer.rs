@@ -7,6 +7,8 @@ use crate::commands::Arguments;
 use crate::exit::ToolExit;
 use crate::java_exceptions::exception;
 use crate::throttle::Throttle;
+use crate::usage::Number::{Integer, Long};
+use crate::usage::{BOOTSTRAP_SERVER, COMMAND_CONFIG, SHORT_HELP, Usage, exactly_one, option, section};
 use crate::{exit, print_line, properties};
 use ottla_client::client::producer::settings::ProducerSettings;
 use ottla_client::client::producer::{Delivery, Outgoing, Producer};
@@ -17,17 +19,36 @@ use ottla_text::json::Json;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-const HELP: &str = include_str!("help/verifiable-producer.txt");
-
-/// Options with numeric values, and their Java types.
-const NUMBERS: &[(&str, &str)] = &[
-    ("--max-messages", "Integer"),
-    ("--throughput", "Integer"),
-    ("--acks", "Integer"),
-    ("--message-create-time", "Long"),
-    ("--value-prefix", "Integer"),
-    ("--repeating-keys", "Integer"),
-];
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla verifiable-producer",
+    about: "Produce numbered records and print each acknowledgement as JSON",
+    sections: &[
+        // Kafka's tool words its error as for a choice, although there is only this option.
+        exactly_one("Connection", &[BOOTSTRAP_SERVER]),
+        section("Options", &[
+            option("--topic <NAME>", "The topic to write to").required(),
+            option("--max-messages <N>", "End after this many records [default: never]").number(Integer),
+            option("--throughput <N>", "Most records per second [default: no limit]").number(Integer),
+            option("--acks <0|1|-1>", "Wait for no replica, the leader, or all in sync (the default)").number(Integer),
+            option("--value-prefix <N>", "Send values like N.0 and N.1 instead of 0 and 1").number(Integer),
+            option("--repeating-keys <N>", "Use the numbers below N as keys, in turn [default: no keys]")
+                .number(Integer),
+            option("--message-create-time <MS>", "Timestamp of the first record, since 1970 [default: now]")
+                .number(Long),
+            COMMAND_CONFIG,
+            option("--producer.config <FILE>", "Deprecated name of --command-config"),
+            SHORT_HELP,
+        ]),
+    ],
+    examples: &[
+        ("Send the numbers 0 to 99",
+         "ottla verifiable-producer --bootstrap-server localhost:9092 --topic test --max-messages 100"),
+        ("Send ten records per second until Ctrl-C, to see which fail in an outage",
+         "ottla verifiable-producer --bootstrap-server localhost:9092 --topic test --throughput 10"),
+    ],
+    ..Usage::EMPTY
+};
 
 /// How the key and value of a record are made from its number.
 #[derive(Clone, Copy)]
@@ -68,10 +89,7 @@ struct Counted {
 /// Sends until `--max-messages` is reached or a signal arrives. Then waits for the records on their way, and prints the
 /// totals as the event `tool_data`.
 pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
-    if words.is_empty() {
-        return Err(ToolExit::told(HELP.trim_end()));
-    }
-    let arguments = Arguments::parse_alone(HELP, &words, NUMBERS)?;
+    let arguments = Arguments::parse_alone(&USAGE, &words)?;
     let repeating: Option<i64> = arguments.number("--repeating-keys");
     let form = RecordFormat {
         prefix: arguments.number("--value-prefix"),
@@ -186,22 +204,22 @@ fn settings(arguments: &Arguments) -> Result<ProducerSettings, ToolExit> {
     let acks = arguments.text("--acks").unwrap_or("-1");
     if !["0", "1", "-1"].contains(&acks) {
         let wrong = format!("argument --acks: invalid choice: '{acks}' (choose from {{0,1,-1}})");
-        return Err(Arguments::refuse(HELP, wrong));
+        return Err(Arguments::refuse(&USAGE, wrong));
     }
     given.insert("acks".to_owned(), acks.to_owned());
     // Retries would hide failures, which this tool must report.
     given.insert("retries".to_owned(), "0".to_owned());
-    given.extend(config(HELP, arguments, "--producer.config")?);
+    given.extend(config(&USAGE, arguments, "--producer.config")?);
     let servers = arguments.text("--bootstrap-server").unwrap_or_default();
     ProducerSettings::without_transactions(servers, &given).map_err(ToolExit::failed)
 }
 
 /// Reads the properties file. Two options can name it, of which `old` is deprecated.
-pub fn config(help: &'static str, arguments: &Arguments, old: &str) -> Result<Properties, ToolExit> {
+pub fn config(usage: &'static Usage, arguments: &Arguments, old: &str) -> Result<Properties, ToolExit> {
     let new = "--command-config";
     if arguments.has(old) && arguments.has(new) {
         let wrong = format!("Options {old} and {new} are mutually exclusive.");
-        return Err(Arguments::refuse(help, wrong));
+        return Err(Arguments::refuse(usage, wrong));
     }
     if arguments.has(old) {
         print_line(format_args!(
@@ -209,7 +227,7 @@ pub fn config(help: &'static str, arguments: &Arguments, old: &str) -> Result<Pr
         ));
     }
     match arguments.text(old).or(arguments.text(new)) {
-        Some(file) => properties::in_file(file).map_err(|wrong| Arguments::refuse(help, wrong.into_text())),
+        Some(file) => properties::in_file(file).map_err(|wrong| Arguments::refuse(usage, wrong.into_text())),
         None => Ok(Properties::new()),
     }
 }

@@ -9,6 +9,7 @@ mod wanted;
 use crate::acls::binding::{Entry, Lists, Pattern, lines};
 use crate::exit::ToolExit;
 use crate::options::Options;
+use crate::usage::{CONNECTION, HELP, Usage, VERSION, exactly_one, option, section};
 use crate::{Bootstrap, connect, java_exceptions, java_order, print_line};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
@@ -23,15 +24,69 @@ use std::collections::BTreeSet;
 use std::io;
 use std::io::IsTerminal;
 
-const PURPOSE: &str = "This tool helps to manage acls on kafka.";
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla acls",
+    about: "List, add and remove ACLs",
+    sections: &[
+        exactly_one("Actions", &[
+            option("--list", "Print the ACLs of the given resources, or of all"),
+            option("--add", "Add ACLs to the given resources"),
+            option("--remove", "Remove ACLs from the given resources; all of theirs if no principal is given"),
+        ]),
+        section("Resources", &[
+            option("--topic <NAME>", "A topic, or '*' for all; can be repeated"),
+            option("--group <ID>", "A group, or '*' for all; can be repeated"),
+            option("--transactional-id <ID>", "A transactional id, or '*' for all; can be repeated"),
+            option("--delegation-token <ID>", "A delegation token, or '*' for all; can be repeated"),
+            option("--user-principal <NAME>", "A user, for rights on that user's tokens; can be repeated"),
+            option("--cluster", "The cluster itself"),
+            option("--resource-pattern-type <TYPE>",
+                "literal (the default) or prefixed. --list and --remove also take any for both, and match for all \
+                 that apply to the name"),
+        ]),
+        section("Rights", &[
+            option("--allow-principal <TYPE:NAME>", "Who is allowed, as in User:alice; can be repeated"),
+            option("--allow-host <IP>", "From where they are allowed; can be repeated [default: *]"),
+            option("--deny-principal <TYPE:NAME>", "Who is denied, even if another ACL allows it; can be repeated"),
+            option("--deny-host <IP>", "From where they are denied; can be repeated [default: *]"),
+            option("--operation <NAME>",
+                "Read, Write, Create, Delete, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, \
+                 IdempotentWrite, CreateTokens, DescribeTokens, TwoPhaseCommit or All (the default); can be repeated"),
+            option("--producer",
+                "Short for Write and Describe on --topic and --transactional-id, and Create on --topic"),
+            option("--consumer", "Short for Read and Describe on --topic, and Read on --group"),
+            option("--idempotent", "With --producer, also IdempotentWrite on the cluster"),
+        ]),
+        CONNECTION,
+        section("Options", &[
+            option("--principal [TYPE:NAME]", "With --list, only the ACLs of this principal; can be repeated"),
+            option("--force", "Remove without asking. Needed if there is no terminal"),
+            option("--command-config [FILE]", "Client properties, such as those for TLS and SASL"),
+            HELP,
+            VERSION,
+        ]),
+    ],
+    examples: &[
+        ("Let alice write to a topic",
+         "ottla acls --bootstrap-server localhost:9092 --add --allow-principal User:alice --producer --topic orders"),
+        ("Let bob read it in the group shop",
+         "ottla acls --bootstrap-server localhost:9092 --add --allow-principal User:bob --consumer --topic orders \
+          --group shop"),
+        ("Show all ACLs that apply to it",
+         "ottla acls --bootstrap-server localhost:9092 --list --topic orders --resource-pattern-type match"),
+    ],
+    ..Usage::EMPTY
+};
+
 /// The error that Kafka's tool prints if there is no terminal to ask for confirmation: the message of a
 /// `NullPointerException`.
 const NOBODY_THERE: &str =
     "Cannot invoke \"java.io.Console.readLine()\" because the return value of \"java.lang.System.console()\" is null";
 
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
-    let options = Options::parse_or_explain(include_str!("../help/acls.txt"), &arguments)?;
-    options.help_or_version(PURPOSE)?;
+    let options = Options::parse_or_explain(&USAGE, &arguments)?;
+    options.help_or_version()?;
     wanted::check(&options)?;
     let mut client = open(&options).map_err(executing)?;
     if options.has("add") {

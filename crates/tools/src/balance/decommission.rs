@@ -9,6 +9,7 @@ use crate::metadata_quorum::{quorum, voters};
 use crate::own_options::{flag, option};
 use crate::reassign_partitions::throttles::RATES;
 use crate::reassign_partitions::{joined, plural};
+use crate::usage::{Example, examples};
 use crate::{print_error, print_line};
 use clap::{ArgAction, ArgMatches, Command, value_parser};
 use ottla_balance::{BrokerState, Goal, Plan, QuorumRisk, Voter, check_quorum, plan};
@@ -26,6 +27,14 @@ use std::process::ExitCode;
 use std::time::Duration;
 use tokio::time::timeout;
 
+#[rustfmt::skip]
+const EXAMPLES: &[Example] = &[
+    ("Show where the replicas of broker 4 would go", "ottla decommission --bootstrap-server localhost:9092 --broker 4"),
+    ("Move them, and remove the broker once it is stopped",
+     "ottla decommission --bootstrap-server localhost:9092 --broker 4 --execute"),
+    ("Keep the broker after all", "ottla decommission --bootstrap-server localhost:9092 --broker 4 --cancel"),
+];
+
 pub const NAME: &str = "decommission";
 
 const CORDON: &str = "cordoned.log.dirs";
@@ -37,6 +46,7 @@ const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(5);
 pub fn command() -> Command {
     Command::new(NAME)
         .bin_name("ottla decommission")
+        .after_help(examples(EXAMPLES))
         .about("Empty brokers, and remove them once they are stopped. Without --execute, only show the plan")
         .arg(
             option("broker", "ID,...", "The brokers, which may be running or dead")

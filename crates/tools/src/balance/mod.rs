@@ -15,6 +15,7 @@ use crate::balance::execution::Execution;
 use crate::balance::throttles::Throttles;
 use crate::exit::{self, ToolExit};
 use crate::own_options::{connection, flag, option, text};
+use crate::usage::{Example, examples};
 use crate::{print_error, print_line, run_to_end};
 use bytesize::ByteSize;
 use clap::{Arg, ArgMatches, Command, value_parser};
@@ -22,6 +23,14 @@ use ottla_balance::{Goal, plan};
 use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::Duration;
+
+#[rustfmt::skip]
+const EXAMPLES: &[Example] = &[
+    ("Show what would move", "ottla balance --bootstrap-server localhost:9092"),
+    ("Fill a new broker, at 100 MB/s", "ottla balance --bootstrap-server localhost:9092 --execute --throttle 100MB"),
+    ("Give a topic three replicas",
+     "ottla balance --bootstrap-server localhost:9092 --topic orders --replication-factor 3 --execute"),
+];
 
 pub const NAME: &str = "balance";
 
@@ -31,6 +40,7 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(5);
 pub fn command() -> Command {
     Command::new(NAME)
         .bin_name("ottla balance")
+        .after_help(examples(EXAMPLES))
         .about("Spread replicas and leaders evenly over the brokers. Without --execute or --watch, only show the plan")
         .args(shared_options())
         .args([

@@ -14,11 +14,66 @@ use crate::configs::entities::Entities;
 use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::output::Output;
+use crate::usage::{COMMAND_CONFIG, CONNECTION, HELP, Usage, VERSION, exactly_one, option, section};
 use crate::{Bootstrap, connect, output};
 use ottla_client::client::failure::ClientError;
 use ottla_types::ErrorCode;
 
-const PURPOSE: &str = "This tool helps to manipulate and describe entity config for a topic, client, user, broker, ip, client-metrics or group";
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla configs",
+    about: "Describe and alter configs, quotas and SCRAM credentials",
+    sections: &[
+        exactly_one("Actions", &[
+            option("--describe", "Print what is set for an entity, or for all of a type"),
+            option("--alter", "Set and delete keys of one entity"),
+        ]),
+        section("Entity", &[
+            option("--topic <NAME>", "A topic"),
+            option("--group <ID>", "A group"),
+            option("--broker <ID>", "One broker"),
+            option("--broker-defaults", "All brokers"),
+            option("--broker-logger <ID>", "The log levels of a broker"),
+            option("--user <NAME>", "The quotas and SCRAM credentials of a user"),
+            option("--user-defaults", "The quotas of users that have none of their own"),
+            option("--client <ID>", "The quotas of a client id; can be combined with a user"),
+            option("--client-defaults", "The quotas of client ids that have none of their own"),
+            option("--ip <ADDRESS>", "The connection quota of an address"),
+            option("--ip-defaults", "The connection quota of addresses that have none of their own"),
+            option("--client-metrics <NAME>", "A subscription to the metrics of clients"),
+        ]),
+        section("Entity, in the long form", &[
+            option("--entity-type <TYPE>",
+                "topics, groups, brokers, broker-loggers, users, clients, ips or client-metrics"),
+            option("--entity-name <NAME>", "The name or id"),
+            option("--entity-default", "Instead of a name: the defaults of brokers, users, clients or ips"),
+        ]),
+        section("Options", &[
+            option("--add-config <KEY=VALUE,...>", "Keys to set. Put a value with commas in brackets: a=[1,2]"),
+            option("--add-config-file <FILE>", "Keys to set, from a properties file"),
+            option("--delete-config <KEY,...>", "Keys that return to their defaults"),
+            option("--all", "With --describe, also print defaults and inherited values"),
+            output::OPTION,
+            COMMAND_CONFIG,
+            HELP,
+            VERSION,
+        ]),
+        CONNECTION,
+    ],
+    notes: "\
+`--describe --all` shows the keys of a topic, a broker or a group. The keys of quotas are
+producer_byte_rate, consumer_byte_rate, request_percentage, controller_mutation_rate and connection_creation_rate.",
+    examples: &[
+        ("Show all configs of a topic",
+         "ottla configs --bootstrap-server localhost:9092 --describe --topic orders --all"),
+        ("Keep its records for one day",
+         "ottla configs --bootstrap-server localhost:9092 --alter --topic orders --add-config retention.ms=86400000"),
+        ("Set the password of a user",
+         "ottla configs --bootstrap-server localhost:9092 --alter --user alice --add-config \
+          'SCRAM-SHA-256=[password=secret]'"),
+    ],
+    ..Usage::EMPTY
+};
 
 /// Why the tool ends early.
 pub enum ConfigsError {
@@ -59,9 +114,9 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
 }
 
 async fn act(arguments: &[String]) -> Result<(), ConfigsError> {
-    let options = Options::parse_with(include_str!("../help/configs.txt"), &[output::OPTION], arguments)?;
+    let options = Options::parse(&USAGE, arguments)?;
     let format = Output::read(&options, &["alter"])?;
-    options.help_or_version(PURPOSE)?;
+    options.help_or_version()?;
     let entities = Entities::read(&options)?;
     entities.check(&options).await?;
     let bootstrap = Bootstrap::new(options.text("bootstrap-server")?, options.text("bootstrap-controller")?);

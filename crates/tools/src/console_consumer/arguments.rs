@@ -3,8 +3,9 @@
 
 use crate::console_consumer::formatter::Formatter;
 use crate::exit::ToolExit;
-use crate::options::{Options, OwnOption};
+use crate::options::Options;
 use crate::schemas;
+use crate::usage::{BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Section, Usage, VERSION, exactly_one, option, section};
 use crate::{java_order, print_line, properties};
 use ottla_client::client::consumer::Start;
 use ottla_client::client::consumer::settings::ConsumerSettings;
@@ -13,13 +14,78 @@ use ottla_system as system;
 use ottla_text::java_regex;
 use regex::Regex;
 
-pub const HELP: &str = include_str!("../help/console-consumer.txt");
-pub const SCHEMA_REGISTRY: OwnOption = OwnOption {
-    name: "schema-registry",
-    value: Some("URL"),
-    about: "Prints Avro, Protobuf and JSON Schema records as JSON, with the schemas of this registry.",
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla console-consumer",
+    about: "Consume records and print them",
+    sections: &[
+        exactly_one("Topics", &[
+            option("--topic <NAME>", "The topic to read"),
+            option("--include <REGEX>", "Read all topics whose whole name matches"),
+        ]),
+        section("Reading", &[
+            option("--group <ID>", "Join this group and commit offsets [default: a new group, no commits]"),
+            option("--from-beginning", "Where the group has no offset, begin with the oldest record"),
+            option("--partition <N>", "Read only this partition, without a group"),
+            option("--offset <OFFSET>", "With --partition, begin at a number, earliest or latest (the default)"),
+            option("--isolation-level <LEVEL>", "read_committed, or read_uncommitted (the default)"),
+            option("--skip-message-on-error", "Log a record that cannot be formatted, and go on"),
+            option("--schema-registry <URL>", "Print Avro, Protobuf and JSON Schema records as JSON").only_in_ottla(),
+        ]),
+        PRINTING,
+        CONSUMER,
+        section("Deprecated", &[
+            option("--consumer.config <FILE>", "Old name of --command-config"),
+            option("--consumer-property <KEY=VALUE>", "Old name of --command-property"),
+            option("--property <KEY=VALUE>", "Old name of --formatter-property"),
+        ]),
+    ],
+    notes: FORMATTERS,
+    examples: &[
+        ("Print all records of a topic, and wait for more",
+         "ottla console-consumer --bootstrap-server localhost:9092 --topic orders --from-beginning"),
+        ("Print new records with their keys, as a member of a group",
+         "ottla console-consumer --bootstrap-server localhost:9092 --topic orders --group shop --formatter-property \
+          print.key=true"),
+        ("Print one record",
+         "ottla console-consumer --bootstrap-server localhost:9092 --topic orders --partition 0 --offset 42 \
+          --max-messages 1"),
+    ],
+    ..Usage::EMPTY
 };
-const PURPOSE: &str = "This tool helps to read data from Kafka topics and outputs it to standard output.";
+
+/// This and the next two constants also serve the console share consumer.
+#[rustfmt::skip]
+pub const PRINTING: Section = section("Printing", &[
+    option("--max-messages <N>", "End after this many records"),
+    option("--timeout-ms <MS>", "End if no record arrives for this long"),
+    option("--formatter <CLASS>", "One of the formatters below"),
+    option("--formatter-property <KEY=VALUE>", "One of the formatter properties below; can be repeated"),
+    option("--formatter-config <FILE>", "A file with formatter properties"),
+    option("--key-deserializer <CLASS>", "Decode keys with one of the deserializers below"),
+    option("--value-deserializer <CLASS>", "Decode values with one of the deserializers below"),
+    option("--enable-systest-events", "Print shutdown_complete at the end"),
+]);
+
+#[rustfmt::skip]
+pub const CONSUMER: Section = section("General options", &[
+    BOOTSTRAP_SERVER.required(),
+    COMMAND_CONFIG,
+    option("--command-property <KEY=VALUE>", "A consumer property, which wins over the file; can be repeated"),
+    HELP,
+    VERSION,
+]);
+
+pub const FORMATTERS: &str = "\
+Formatter properties:
+  print.timestamp, print.partition, print.offset, print.delivery, print.headers, print.key, print.value: true or false
+  key.separator (between all parts), line.separator, headers.separator, null.literal, headers.deserializer
+
+Formatters are named org.apache.kafka.tools.consumer.NAMEMessageFormatter:
+  Default, Logging, NoOp; for internal topics Offsets, GroupMetadata, ShareGroup, TransactionLog
+
+Deserializers are named org.apache.kafka.common.serialization.NAMEDeserializer:
+  String, Bytes, Short, Integer, Long, Float, Double, Boolean, UUID";
 
 /// The options of the console consumer, checked and with defaults.
 pub struct ConsumerOptions {
@@ -37,12 +103,12 @@ pub struct ConsumerOptions {
 
 impl ConsumerOptions {
     pub fn read(options: &Options) -> Result<ConsumerOptions, ToolExit> {
-        options.help_or_version(PURPOSE)?;
+        options.help_or_version()?;
         let partition = check(options)?;
         let properties = consumer_properties(options, partition.is_some())?;
         let start = start(options)?;
         options.parsed::<i64>("timeout-ms")?;
-        let formatter = formatter(options, options.text(SCHEMA_REGISTRY.name)?)?;
+        let formatter = formatter(options, options.text("schema-registry")?)?;
         let include = options.text("include")?.unwrap_or_default();
         Ok(ConsumerOptions {
             servers: options.text("bootstrap-server")?.unwrap_or_default().to_owned(),

@@ -7,9 +7,10 @@ mod deserializer;
 mod formatter;
 
 use crate::console_consumer::arguments::ConsumerOptions;
+pub use crate::console_consumer::arguments::USAGE;
 use crate::console_consumer::formatter::Formatter;
 use crate::exit::ToolExit;
-use crate::options::{Options, explained};
+use crate::options::Options;
 use crate::{exit, log_error, print_error, print_line};
 use ottla_client::client::consumer::Consumer;
 use ottla_client::client::consumer::chunk::FetchedRecord;
@@ -36,8 +37,7 @@ const FOREVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 /// Prints records until `--max-messages`, `--timeout-ms`, an error or a signal ends the tool. Then closes the consumer
 /// and prints the number of records to standard error.
 pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
-    let options = Options::parse_with(arguments::HELP, &[arguments::SCHEMA_REGISTRY], &words);
-    let options = options.map_err(|wrong| explained(arguments::HELP, wrong.into_text()))?;
+    let options = Options::parse_or_explain(&USAGE, &words)?;
     let wanted = ConsumerOptions::read(&options)?;
     let unknown = |reason: String| {
         log_error(LOGGER, format_args!("Unknown error when running consumer: {reason}"));

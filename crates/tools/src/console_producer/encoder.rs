@@ -1,19 +1,12 @@
 //! `--schema-registry`: turns keys and values from JSON into what Confluent's serializers write.
 
 use crate::exit::ToolExit;
-use crate::options::OwnOption;
 use crate::schemas::{self, Schemas};
 use ottla_client::hosting::{RecordSchema, SchemaError, SchemaId, SchemaName};
 use ottla_config::Properties;
 use ottla_search::SchemaSource;
 use std::borrow::Cow;
 use std::sync::Arc;
-
-pub const SCHEMA_REGISTRY: OwnOption = OwnOption {
-    name: "schema-registry",
-    value: Some("URL"),
-    about: "Writes JSON lines with the latest schema of TOPIC-value in this registry, and of TOPIC-key if there is one.",
-};
 
 /// Encodes either keys or values. Without a schema, they stay as they are.
 pub struct Encoder {

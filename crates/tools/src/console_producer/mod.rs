@@ -7,12 +7,13 @@ mod encoder;
 mod form;
 mod lines;
 
-use crate::console_producer::encoder::{Encoder, SCHEMA_REGISTRY};
+use crate::console_producer::encoder::Encoder;
 use crate::console_producer::form::{LineFormat, Parts};
 use crate::console_producer::lines::Lines;
 use crate::exit::ToolExit;
 use crate::java_exceptions::exception;
-use crate::options::{Options, explained};
+use crate::options::Options;
+use crate::usage::{BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Usage, VERSION, option, section};
 use crate::{exit, log_error, print_error, print_line, properties};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
@@ -27,8 +28,67 @@ use std::io::{BufReader, IsTerminal, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-const HELP: &str = include_str!("../help/console-producer.txt");
-const PURPOSE: &str = "This tool helps to read data from standard input and publish it to Kafka.";
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla console-producer",
+    about: "Produce a record for each line of standard input",
+    sections: &[
+        section("Records", &[
+            option("--topic <NAME>", "The topic to write to").required(),
+            option("--reader-property <KEY=VALUE>", "One of the reader properties below; can be repeated"),
+            option("--reader-config <FILE>", "A file with reader properties"),
+            option("--line-reader <CLASS>", "Only org.apache.kafka.tools.LineMessageReader is accepted"),
+            option("--schema-registry <URL>",
+                "Encode JSON with the latest schemas of TOPIC-value and, if it exists, TOPIC-key").only_in_ottla(),
+            option("--sync", "Wait for each acknowledgement, and fail at the first error"),
+        ]),
+        section("Producer", &[
+            option("--compression-codec [CODEC]", "none, gzip, snappy, lz4 or zstd; gzip if the value is left out"),
+            option("--request-required-acks <ACKS>", "Sets acks: 0, 1 or -1 for all [default: -1]"),
+            option("--batch-size <BYTES>", "Sets batch.size [default: 16384]"),
+            option("--timeout <MS>", "Sets linger.ms, the time for filling a batch [default: 1000]"),
+            option("--request-timeout-ms <MS>", "Sets request.timeout.ms [default: 1500]"),
+            option("--message-send-max-retries <N>", "Sets retries [default: 3]"),
+            option("--retry-backoff-ms <MS>", "Sets retry.backoff.ms [default: 100]"),
+            option("--max-block-ms <MS>", "Sets max.block.ms [default: 60000]"),
+            option("--max-memory-bytes <BYTES>", "Sets buffer.memory [default: 33554432]"),
+            option("--metadata-expiry-ms <MS>", "Sets metadata.max.age.ms [default: 300000]"),
+            option("--socket-buffer-size <BYTES>", "Has no effect"),
+        ]),
+        section("General options", &[
+            BOOTSTRAP_SERVER.required(),
+            COMMAND_CONFIG,
+            option("--command-property <KEY=VALUE>", "A producer property, which wins over the file; can be repeated"),
+            HELP,
+            VERSION,
+        ]),
+        section("Deprecated", &[
+            option("--producer.config <FILE>", "Old name of --command-config"),
+            option("--producer-property <KEY=VALUE>", "Old name of --command-property"),
+            option("--property <KEY=VALUE>", "Old name of --reader-property"),
+            option("--max-partition-memory-bytes <BYTES>", "Old name of --batch-size"),
+        ]),
+    ],
+    notes: READER_PROPERTIES,
+    examples: &[
+        ("Send one record", "echo hello | ottla console-producer --bootstrap-server localhost:9092 --topic orders"),
+        ("Send lines like 42:paid as key and value",
+         "ottla console-producer --bootstrap-server localhost:9092 --topic orders --reader-property parse.key=true \
+          --reader-property key.separator=:"),
+        ("Send a file, compressed",
+         "ottla console-producer --bootstrap-server localhost:9092 --topic orders --compression-codec zstd < \
+          orders.txt"),
+    ],
+    ..Usage::EMPTY
+};
+
+const READER_PROPERTIES: &str = "\
+Reader properties:
+  parse.key=true      A line has a key before the value, up to key.separator (a tab)
+  parse.headers=true  A line begins with headers like a:1,b:2, up to headers.delimiter (a tab).
+                      headers.separator and headers.key.separator replace the comma and the colon
+  null.marker=TEXT    A key, value or header value with this text is sent as null
+  ignore.error=true   A line without these separators is sent anyway";
 
 /// Set by a signal to stop. With fast input, the last flush would never end otherwise.
 static IS_STOPPING: AtomicBool = AtomicBool::new(false);
@@ -73,8 +133,7 @@ struct LineReader {
 }
 
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
-    let options = Options::parse_with(HELP, &[SCHEMA_REGISTRY], &arguments)
-        .map_err(|wrong| explained(HELP, wrong.into_text()))?;
+    let options = Options::parse_or_explain(&USAGE, &arguments)?;
     check(&options)?;
     let reader = options.text("line-reader")?.unwrap_or(READER);
     if reader != READER {
@@ -189,7 +248,7 @@ fn finish_when_stopped(producer: Arc<Producer>) -> Result<(), ToolExit> {
 }
 
 fn check(options: &Options) -> Result<(), ToolExit> {
-    options.help_or_version(PURPOSE)?;
+    options.help_or_version()?;
     options.require(&["topic"])?;
     // Kafka's tool checks the options in this order.
     for (old, new) in [
@@ -227,7 +286,7 @@ fn reader_properties(options: &Options) -> Result<Properties, ToolExit> {
     let mut given = properties::given(options, "reader-config", named(options, "property", "reader-property"))?;
     given.extend(
         options
-            .text(SCHEMA_REGISTRY.name)?
+            .text("schema-registry")?
             .map(|url| (crate::schemas::URL.to_owned(), url.to_owned())),
     );
     Ok(given)

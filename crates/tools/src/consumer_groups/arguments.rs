@@ -1,9 +1,55 @@
 //! Checks that the options of `kafka-consumer-groups` can be combined.
 
 use crate::exit::ToolExit;
-use crate::group_offsets::reset::check_scenarios;
+use crate::group_offsets::reset::{NEW_OFFSETS, RESETTING, check_scenarios};
+use crate::group_tool::{ALL_GROUPS, GENERAL, MEMBERS, STATE, VERBOSE};
 use crate::options::Options;
+use crate::output;
 use crate::print_error;
+use crate::usage::{Usage, exactly_one, option, section};
+
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla consumer-groups",
+    about: "List, describe and delete consumer groups; show lag, reset offsets",
+    sections: &[
+        exactly_one("Actions", &[
+            option("--list", "Print the ids of the groups"),
+            option("--describe", "Print the offsets and lag of groups, their members or their state"),
+            option("--reset-offsets", "Compute new offsets for groups that have no members"),
+            option("--delete", "Delete groups that have no members, with their offsets"),
+            option("--delete-offsets", "Delete the offsets that --group has for --topic"),
+            option("--validate-regex <REGEX>", "Check a subscription pattern; needs no broker"),
+        ]),
+        section("Selection", &[
+            option("--group <ID>", "A group; can be repeated"),
+            ALL_GROUPS,
+            option("--topic <NAME[:N,...]>",
+                "A topic or some of its partitions, to reset or delete offsets; can be repeated"),
+            option("--all-topics", "Reset all partitions for which the group has an offset"),
+        ]),
+        section("Listing and describing", &[
+            option("--offsets", "Describe offsets and lag (the default)"),
+            MEMBERS,
+            STATE,
+            option("--type [TYPE,...]", "With --list, add the type; a value selects classic or consumer groups"),
+            VERBOSE,
+            output::OPTION,
+        ]),
+        NEW_OFFSETS,
+        RESETTING,
+        GENERAL,
+    ],
+    examples: &[
+        ("Show the lag of a group", "ottla consumer-groups --bootstrap-server localhost:9092 --describe --group shop"),
+        ("List the groups that have members",
+         "ottla consumer-groups --bootstrap-server localhost:9092 --list --state stable"),
+        ("Let a stopped group read the last hour again",
+         "ottla consumer-groups --bootstrap-server localhost:9092 --reset-offsets --group shop --topic orders \
+          --by-duration PT1H --execute"),
+    ],
+    ..Usage::EMPTY
+};
 
 const ACTIONS: [&str; 6] = [
     "list",
@@ -26,10 +72,7 @@ const NO_ACTION: &str = "WARN: No action will be performed as the --execute opti
 /// `reset.rs`.
 pub fn check(options: &Options) -> Result<(), ToolExit> {
     available(options)?;
-    options.help_or_version(
-        "This tool helps to list all consumer groups, describe a consumer group, delete consumer group info, or reset consumer \
-         group offsets.",
-    )?;
+    options.help_or_version()?;
     if !options.has("validate-regex") {
         options.require(&["bootstrap-server"])?;
     }

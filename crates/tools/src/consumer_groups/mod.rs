@@ -10,6 +10,7 @@ mod json;
 mod members;
 mod reset;
 
+pub use crate::consumer_groups::arguments::USAGE;
 use crate::exit::ToolExit;
 use crate::group_offsets::{OffsetsError, error};
 use crate::groups::type_of;
@@ -38,11 +39,7 @@ const TYPES: [&str; 2] = ["Classic", "Consumer"];
 const PROTOCOL_TYPES: [&str; 2] = ["", "consumer"];
 
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
-    let options = Options::parse_with(
-        include_str!("../help/consumer-groups.txt"),
-        &[output::OPTION],
-        &arguments,
-    )?;
+    let options = Options::parse(&USAGE, &arguments)?;
     let format = Output::read(&options, &["delete", "delete-offsets", "validate-regex", "export"])?;
     arguments::check(&options)?;
     act(&options, format).await.map_err(|ended| format.failure(ended))

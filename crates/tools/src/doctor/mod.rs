@@ -19,12 +19,20 @@ use crate::doctor::cluster::Cluster;
 use crate::doctor::report::{Finding, Severity};
 use crate::exit::ToolExit;
 use crate::own_options::{connection, option, text};
+use crate::usage::{Example, examples};
 use crate::{output, print_error, print_line, properties, run_to_end};
 use clap::{ArgMatches, Command, value_parser};
 use ottla_client::client::settings::ClientSettings;
 use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::Duration;
+
+#[rustfmt::skip]
+const EXAMPLES: &[Example] = &[
+    ("Check a cluster", "ottla doctor --bootstrap-server localhost:9092"),
+    ("Check it for a monitoring system, with an earlier warning of full disks",
+     "ottla doctor --bootstrap-server localhost:9092 --output json --min-free-percent 20"),
+];
 
 pub const NAME: &str = "doctor";
 
@@ -42,7 +50,7 @@ pub fn command() -> Command {
     Command::new(NAME)
         .bin_name("ottla doctor")
         .about("Say what is wrong with a cluster, and which command helps. Changes nothing")
-        .after_help(EXIT_CODES)
+        .after_help(format!("{EXIT_CODES}\n\n{}", examples(EXAMPLES)))
         .args(connection())
         .args([
             option("output", "FORMAT", "With json, prints the findings as one JSON array")

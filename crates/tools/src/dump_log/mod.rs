@@ -12,13 +12,47 @@ use crate::dump_log::batches::DumpOptions;
 use crate::dump_log::decoder::Decoder;
 use crate::exit::ToolExit;
 use crate::options::Options;
+use crate::usage::{HELP, Usage, VERSION, option, section};
 use std::fmt::Display;
 use std::io;
 use std::io::{BufWriter, Write};
 use std::path::Path;
 
-const HELP: &str = include_str!("../help/dump-log.txt");
-const PURPOSE: &str = "This tool helps to parse a log file and dump its contents to the console, useful for debugging a seemingly corrupt log segment.";
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla dump-log",
+    about: "Print the contents of log segments, indexes and snapshots. Needs no broker",
+    sections: &[
+        section("Options", &[
+            option("--files <FILE,...>",
+                "Files that end in .log, .checkpoint, .index, .timeindex, .txnindex or .snapshot").required(),
+            option("--deep-iteration", "Print a line for each record, not only for each batch"),
+            option("--print-data-log", "Also print keys and values"),
+            option("--skip-record-metadata", "Leave offset, timestamp and sizes out of a record's line"),
+            option("--max-bytes <BYTES>", "Read only the batches within so many bytes of each segment"),
+            option("--verify-index-only", "Compare an index with its segment, without printing the entries"),
+            option("--index-sanity-check", "Only check an index as a starting broker does"),
+            option("--max-message-size <BYTES>", "Has no effect"),
+            HELP,
+            VERSION,
+        ]),
+        section("Decoders, which all print keys and values", &[
+            option("--key-decoder-class [CLASS]", "StringDecoder (the default), IntegerDecoder or LongDecoder"),
+            option("--value-decoder-class [CLASS]", "The same choice for values"),
+            option("--cluster-metadata-decoder", "For __cluster_metadata and its snapshots"),
+            option("--offsets-decoder", "For __consumer_offsets"),
+            option("--transaction-log-decoder", "For __transaction_state"),
+            option("--share-group-state-decoder", "For __share_group_state"),
+            option("--remote-log-metadata-decoder", "For __remote_log_metadata"),
+        ]),
+    ],
+    examples: &[
+        ("Print the records of a segment", "ottla dump-log --files orders-0/00000000000000000000.log --print-data-log"),
+        ("Read the metadata log",
+         "ottla dump-log --files __cluster_metadata-0/00000000000000000000.log --cluster-metadata-decoder"),
+    ],
+    ..Usage::EMPTY
+};
 
 /// Size of the output buffer.
 const BUFFER: usize = 64 << 10;
@@ -61,8 +95,8 @@ impl Output {
 /// Dumps the files in the order of `--files`, and stops at the first that cannot be read. Mismatches between an index
 /// and its segment are printed at the end, and do not change the exit code.
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
-    let options = Options::parse(HELP, &arguments)?;
-    options.help_or_version(PURPOSE)?;
+    let options = Options::parse(&USAGE, &arguments)?;
+    options.help_or_version()?;
     options.require(&["files"])?;
     let mut output = Output {
         lines: BufWriter::with_capacity(BUFFER, io::stdout()),

@@ -5,12 +5,46 @@ use crate::group_offsets::{OffsetsError, error, failed, time, wrapped};
 use crate::options::Options;
 use crate::output::Output;
 use crate::table::widest;
+use crate::usage::{OptionDeclaration, Section, at_most_one, option, section};
 use crate::{java_order, output, print_error, print_line, text_of};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{EARLIEST, LATEST, Leaders, TopicPartition};
 use ottla_client::client::{Client, offsets};
 use ottla_system as system;
 use std::collections::BTreeMap;
+
+pub const TO_EARLIEST: OptionDeclaration = option("--to-earliest", "The start of the log");
+pub const TO_LATEST: OptionDeclaration = option("--to-latest", "The end of the log");
+pub const TO_DATETIME: OptionDeclaration = option(
+    "--to-datetime <TIME>",
+    "The first record since a time like 2030-01-31T12:00:00.000, by default in UTC",
+);
+pub const TO_OFFSET: OptionDeclaration = option("--to-offset <OFFSET>", "This offset, or the nearest one in the log");
+pub const TO_CURRENT: OptionDeclaration = option(
+    "--to-current",
+    "The group's offset, or the end of the log if it has none",
+);
+pub const FROM_FILE: OptionDeclaration = option(
+    "--from-file <FILE>",
+    "The offsets in a file from --export; needs no topics",
+);
+pub const DRY_RUN: OptionDeclaration = option("--dry-run", "Only print the new offsets");
+pub const EXECUTE: OptionDeclaration = option("--execute", "Store the new offsets");
+pub const EXPORT: OptionDeclaration = option("--export", "Print them as CSV, for --from-file");
+
+pub const RESETTING: Section = section("Resetting", &[DRY_RUN, EXECUTE, EXPORT]);
+
+#[rustfmt::skip]
+pub const NEW_OFFSETS: Section = at_most_one("Where to reset to", &[
+    TO_EARLIEST,
+    TO_LATEST,
+    TO_DATETIME,
+    option("--by-duration <DURATION>", "The first record within a period before now, such as PT15M or P2D"),
+    TO_OFFSET,
+    option("--shift-by <N>", "The group's offset plus N, which may be negative"),
+    TO_CURRENT,
+    FROM_FILE,
+]);
 
 /// Options that tell where to reset offsets to.
 const SCENARIOS: [&str; 8] = [
@@ -366,7 +400,7 @@ fn warn(options: &Options, text: impl std::fmt::Display) {
 
 fn is_json(options: &Options) -> bool {
     // Not every tool has `--output`.
-    options.names().contains(&output::OPTION.name) && Output::read(options, &[]) == Ok(Output::Json)
+    options.names().contains(&output::OPTION.bare_name()) && Output::read(options, &[]) == Ok(Output::Json)
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ mod report;
 use crate::balance::parse_size;
 use crate::exit::ToolExit;
 use crate::own_options::{connection, flag, option, text};
+use crate::usage::{Example, examples};
 use crate::{Bootstrap, connect, print_error, print_line, properties, run_to_end, schemas};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, value_parser};
@@ -27,6 +28,17 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::process::ExitCode;
 use std::sync::Arc;
 
+const NOTES: &str = "--bootstrap-server is the Ottla cluster that gets the copy. The source is only read.";
+
+#[rustfmt::skip]
+const EXAMPLES: &[Example] = &[
+    ("See what would be copied", "ottla mirror check --bootstrap-server localhost:9092 --from old.example:9092"),
+    ("Copy, and keep copying",
+     "ottla mirror run --bootstrap-server localhost:9092 --from old.example:9092 --max-rate 50MB"),
+    ("Once the producers have stopped, make the copy writable",
+     "ottla mirror promote --bootstrap-server localhost:9092 --from old.example:9092"),
+];
+
 pub const NAME: &str = "mirror";
 
 pub fn command() -> Command {
@@ -39,7 +51,7 @@ pub fn command() -> Command {
     Command::new(NAME)
         .bin_name("ottla mirror")
         .about("Copy topics and groups from another cluster, at the same offsets")
-        .after_help("--bootstrap-server is the Ottla cluster that gets the copy. The source is only read.")
+        .after_help(format!("{NOTES}\n\n{}", examples(EXAMPLES)))
         .subcommand_required(true)
         .disable_help_subcommand(true)
         .subcommands([

@@ -16,6 +16,8 @@ use crate::producer_perf_test::payload::Payload;
 use crate::producer_perf_test::random::JavaRandom;
 use crate::producer_perf_test::stats::Stats;
 use crate::throttle::Throttle;
+use crate::usage::Number::{Double, Integer, Long};
+use crate::usage::{BOOTSTRAP_SERVER, COMMAND_CONFIG, SHORT_HELP, Usage, exactly_one, option, section};
 use crate::{print_error, print_line, properties};
 use ottla_client::client::producer::settings::ProducerSettings;
 use ottla_client::client::producer::{Delivery, Outgoing, Producer};
@@ -25,19 +27,57 @@ use ottla_system::locks::Mutex;
 use ottla_types::Uuid;
 use std::sync::Arc;
 
-const HELP: &str = include_str!("../help/producer-perf-test.txt");
-
-/// Options with numeric values, and their Java types.
-const NUMBERS: &[(&str, &str)] = &[
-    ("--num-records", "Long"),
-    ("--record-size", "Integer"),
-    ("--throughput", "Double"),
-    ("--transaction-duration-ms", "Long"),
-    ("--warmup-records", "Long"),
-    ("--reporting-interval", "Long"),
-    ("--record-key-range", "Integer"),
-    ("--random-seed", "Long"),
-];
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla producer-perf-test",
+    about: "Measure producer throughput and latency",
+    sections: &[
+        section("Load", &[
+            option("--topic <NAME>", "The topic to write to").required(),
+            option("--num-records <N>", "How many records to send").number(Long).required(),
+            option("--throughput <N>", "Most records per second, or -1 for no limit").number(Double).required(),
+            option("--warmup-records <N>", "Also report the results without the first N records").number(Long),
+            option("--reporting-interval <MS>", "Time between lines of progress [default: 5000]").number(Long),
+        ]),
+        exactly_one("Values", &[
+            option("--record-size <BYTES>", "So many random letters").number(Integer),
+            option("--payload-file <FILE>", "A random line of this text file"),
+            option("--payload-monotonic", "The number of the record, as text"),
+        ]),
+        section("Records", &[
+            option("--payload-delimiter <REGEX>", "Split --payload-file at this instead of at line ends"),
+            option("--key-distribution <none|range|random>", "No keys (the default), keys in turn, or random keys")
+                .since_kafka_4_4(),
+            option("--record-key-range <N>", "Keys are the numbers below N, as text").number(Integer).since_kafka_4_4(),
+            option("--random-seed <SEED>", "Make the keys and values that Kafka's tool makes with this seed")
+                .number(Long).since_kafka_4_4(),
+        ]),
+        section("Transactions, which either option turns on", &[
+            option("--transactional-id <ID>", "The producer's transactional id [default: a random one]"),
+            option("--transaction-duration-ms <MS>", "Commit after this time [default: 3000]").number(Long),
+        ]),
+        section("General options", &[
+            BOOTSTRAP_SERVER,
+            COMMAND_CONFIG,
+            option("--command-property <KEY=VALUE>...", "Producer properties, which win over the file"),
+            option("--print-metrics", "Has no effect"),
+            SHORT_HELP,
+        ]),
+        section("Deprecated", &[
+            option("--producer.config <FILE>", "Old name of --command-config"),
+            option("--producer-props <KEY=VALUE>...", "Old name of --command-property"),
+        ]),
+    ],
+    examples: &[
+        ("Find the highest throughput",
+         "ottla producer-perf-test --bootstrap-server localhost:9092 --topic test --num-records 1000000 \
+          --record-size 1000 --throughput -1"),
+        ("Measure the latency at a fixed rate",
+         "ottla producer-perf-test --bootstrap-server localhost:9092 --topic test --num-records 60000 --record-size \
+          100 --throughput 1000 --command-property linger.ms=0 acks=all"),
+    ],
+    ..Usage::EMPTY
+};
 
 /// Statistics of all records, and of those after the warmup.
 struct Measured {
@@ -49,12 +89,9 @@ struct Measured {
 /// Sends `--num-records` records, at most `--throughput` per second, and prints the statistics. A transactional
 /// producer commits whenever its transaction has been open for `--transaction-duration-ms`.
 pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
-    if words.is_empty() {
-        return Err(ToolExit::told(HELP.trim_end()));
-    }
-    let arguments = Arguments::parse_alone(HELP, &words, NUMBERS)?;
+    let arguments = Arguments::parse_alone(&USAGE, &words)?;
     let records = check(&arguments)?;
-    let keys = Keys::new(&arguments).map_err(|wrong| Arguments::refuse(HELP, wrong))?;
+    let keys = Keys::new(&arguments).map_err(|wrong| Arguments::refuse(&USAGE, wrong))?;
     let mut payload = Payload::new(&arguments)?;
     // By default the seed is the same in each run, so that runs can be compared.
     let mut random = JavaRandom::new(arguments.number("--random-seed").unwrap_or(0));
@@ -182,7 +219,7 @@ fn check(arguments: &Arguments) -> Result<u64, ToolExit> {
     } else {
         return Ok(records.unsigned_abs());
     };
-    Err(Arguments::refuse(HELP, wrong))
+    Err(Arguments::refuse(&USAGE, wrong))
 }
 
 fn at_random() -> Uuid {

@@ -2,8 +2,53 @@
 
 use crate::exit::ToolExit;
 use crate::options::Options;
+use crate::usage::{COMMAND_CONFIG, HELP, Usage, VERSION, exactly_one, option, section};
 
-const PURPOSE: &str = "This tool helps to move topic partitions between replicas.";
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla reassign-partitions",
+    about: "Move replicas between brokers or log directories",
+    sections: &[
+        exactly_one("Actions", &[
+            option("--generate", "Print the current assignment and a new plan; changes nothing"),
+            option("--execute", "Start the moves of a plan"),
+            option("--verify", "Say whether a plan is complete, and then remove its throttles"),
+            option("--cancel", "Stop the moves of a plan, and remove its throttles"),
+            option("--list", "Print the moves that are running"),
+        ]),
+        section("Generating", &[
+            option("--topics-to-move-json-file <FILE>", "The topics, as in {\"topics\": [{\"topic\": \"orders\"}]}"),
+            option("--broker-list <ID,...>", "The brokers that are to have their replicas"),
+            option("--disable-rack-aware", "Place replicas without regard to racks"),
+        ]),
+        section("Moving", &[
+            option("--reassignment-json-file <FILE>", "The plan, in the format that --generate prints"),
+            option("--throttle <BYTES>", "Limit per second for each broker's copying to and from others"),
+            option("--replica-alter-log-dirs-throttle <BYTES>",
+                "Limit per second for copying between a broker's log dirs"),
+            option("--additional", "Start although other moves are running, or change the throttle"),
+            option("--disallow-replication-factor-change", "Refuse moves that change the number of replicas"),
+            option("--preserve-throttles", "With --verify or --cancel, leave the throttles in place"),
+            option("--timeout <MS>", "Time limit for starting moves between log dirs [default: 10000]"),
+            option("--wait", "With --execute or --verify, wait for the end of the moves, and verify").only_in_ottla(),
+        ]),
+        exactly_one("Connection", &[
+            option("--bootstrap-server [HOST:PORT,...]", "Brokers to connect to"),
+            option("--bootstrap-controller [HOST:PORT,...]", "Controllers to connect to; only for --list and --cancel"),
+        ]),
+        section("General options", &[COMMAND_CONFIG, HELP, VERSION]),
+    ],
+    examples: &[
+        ("Make a plan that puts topics on brokers 1 to 3",
+         "ottla reassign-partitions --bootstrap-server localhost:9092 --generate --topics-to-move-json-file \
+          topics.json --broker-list 1,2,3"),
+        ("Carry it out at 50 MB/s, and wait for the end",
+         "ottla reassign-partitions --bootstrap-server localhost:9092 --execute --reassignment-json-file plan.json \
+          --throttle 50000000 --wait"),
+        ("See what is moving", "ottla reassign-partitions --bootstrap-server localhost:9092 --list"),
+    ],
+    ..Usage::EMPTY
+};
 
 /// Each action with the options that it requires, and others that it allows.
 const ACTIONS: [(&str, &[&str], &[&str]); 5] = [
@@ -51,7 +96,7 @@ const ACTIONS: [(&str, &[&str], &[&str]); 5] = [
 
 /// Checks that there is exactly one action, with all options that it requires and none that it does not allow.
 pub fn check(options: &Options) -> Result<(), ToolExit> {
-    options.help_or_version(PURPOSE)?;
+    options.help_or_version()?;
     let chosen: Vec<_> = ACTIONS.iter().filter(|(action, ..)| options.has(action)).collect();
     let [(action, needed, allowed)] = chosen[..] else {
         let actions = ACTIONS.map(|(action, ..)| format!("--{action}")).join(", ");

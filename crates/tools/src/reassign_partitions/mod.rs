@@ -17,7 +17,8 @@ pub mod throttles;
 mod verify;
 
 use crate::exit::ToolExit;
-use crate::options::{Options, OwnOption};
+use crate::options::Options;
+pub use crate::reassign_partitions::arguments::USAGE;
 use crate::reassign_partitions::plan::ReassignmentPlan;
 use crate::{Bootstrap, connect, java_exceptions, print_line, text_of};
 use ottla_client::client::Client;
@@ -26,12 +27,6 @@ use ottla_client::client::partitions::TopicPartition;
 use ottla_text::json::JsonError;
 use ottla_types::NodeId;
 use std::fmt::Display;
-
-const WAIT: OwnOption = OwnOption {
-    name: "wait",
-    value: None,
-    about: "With --execute or --verify, waits until the moves have ended, and then verifies them.",
-};
 
 /// Why the tool ends early.
 enum ReassignmentError {
@@ -67,7 +62,7 @@ impl From<String> for ReassignmentError {
 
 /// Runs the action. Errors after the check of the options go to standard output, with the exit code 1.
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
-    let options = Options::parse_with(include_str!("../help/reassign-partitions.txt"), &[WAIT], &arguments)?;
+    let options = Options::parse(&USAGE, &arguments)?;
     arguments::check(&options)?;
     act(&options).await.map_err(|wrong| match wrong {
         ReassignmentError::Told(text) => ToolExit::failed_openly(text),

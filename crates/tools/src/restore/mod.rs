@@ -9,6 +9,7 @@ mod topic;
 
 use crate::exit::ToolExit;
 use crate::own_options::{connection, flag, option, text};
+use crate::usage::{Example, examples};
 use crate::{Bootstrap, connect, print_line, progress, run_to_end};
 use clap::{ArgAction, ArgMatches, Command, value_parser};
 use ottla_client::client::Client;
@@ -27,6 +28,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::timeout;
 
+#[rustfmt::skip]
+const EXAMPLES: &[Example] = &[
+    ("Restore a topic from a bucket",
+     "ottla restore --bootstrap-server localhost:9092 --from s3://tier/production --topic orders"),
+    ("Restore it from a folder, beside the topic that has its name",
+     "ottla restore --bootstrap-server localhost:9092 --from file:///mnt/tier --topic orders --new-name orders-old"),
+];
+
 pub const NAME: &str = "restore";
 /// Each takes about 20 MB.
 const PARTITIONS_AT_ONCE: usize = 8;
@@ -37,6 +46,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 pub fn command() -> Command {
     Command::new(NAME)
         .bin_name("ottla restore")
+        .after_help(examples(EXAMPLES))
         .about("Bring a topic back from tiered storage, at the same offsets")
         .args(connection())
         .args([

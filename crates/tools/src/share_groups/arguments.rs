@@ -1,8 +1,60 @@
 //! Checks that the options of `kafka-share-groups` can be combined.
 
 use crate::exit::ToolExit;
-use crate::group_tool::{ACTIONS, check_available, check_describe, check_reset_mode, count, refuse_if};
+use crate::group_offsets::reset::{
+    DRY_RUN, EXECUTE, EXPORT, FROM_FILE, TO_CURRENT, TO_DATETIME, TO_EARLIEST, TO_LATEST, TO_OFFSET,
+};
+use crate::group_tool::{
+    ACTIONS, ALL_GROUPS, GENERAL, MEMBERS, STATE, VERBOSE, check_available, check_describe, check_reset_mode, count,
+    refuse_if,
+};
 use crate::options::Options;
+use crate::usage::{Usage, at_most_one, exactly_one, option, section};
+
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla share-groups",
+    about: "List, describe and delete share groups; reset offsets",
+    sections: &[
+        exactly_one("Actions", &[
+            option("--list", "Print the ids of the groups"),
+            option("--describe", "Print the start offsets and lag of groups, their members or their state"),
+            option("--reset-offsets", "Compute new start offsets for one --group that has no members"),
+            option("--delete", "Delete groups that have no members"),
+            option("--delete-offsets", "Delete what --group has stored about --topic"),
+        ]),
+        section("Selection", &[
+            option("--group <ID>", "A group; can be repeated to describe or delete"),
+            ALL_GROUPS,
+            option("--topic <NAME[:N,...]>", "A topic, or for a reset also some of its partitions; can be repeated"),
+            option("--all-topics", "Reset all partitions that the group knows"),
+        ]),
+        section("Listing and describing", &[
+            option("--offsets", "Describe start offsets and lag (the default)"),
+            MEMBERS,
+            STATE,
+            VERBOSE,
+        ]),
+        at_most_one("Where to reset to", &[
+            TO_EARLIEST,
+            TO_LATEST,
+            TO_DATETIME,
+            TO_OFFSET.since_kafka_4_4(),
+            TO_CURRENT.since_kafka_4_4(),
+            FROM_FILE.since_kafka_4_4(),
+        ]),
+        section("Resetting", &[DRY_RUN, EXECUTE, EXPORT.since_kafka_4_4()]),
+        GENERAL,
+    ],
+    examples: &[
+        ("List the groups with their states", "ottla share-groups --bootstrap-server localhost:9092 --list --state"),
+        ("Show the lag of a group", "ottla share-groups --bootstrap-server localhost:9092 --describe --group workers"),
+        ("Deliver all records again to a stopped group",
+         "ottla share-groups --bootstrap-server localhost:9092 --reset-offsets --group workers --topic jobs \
+          --to-earliest --execute"),
+    ],
+    ..Usage::EMPTY
+};
 
 /// Options that tell where to reset offsets to.
 const SCENARIOS: [&str; 3] = ["to-datetime", "to-earliest", "to-latest"];
@@ -12,7 +64,7 @@ pub const ADDED_SCENARIOS: [&str; 3] = ["to-offset", "to-current", "from-file"];
 /// Checks the options, and reports the first mistake.
 pub fn check(options: &Options) -> Result<(), ToolExit> {
     check_available(options)?;
-    options.help_or_version("This tool helps to list, describe, reset and delete share groups.")?;
+    options.help_or_version()?;
     options.require(&["bootstrap-server"])?;
     check_describe(options)?;
     if options.has("delete") {

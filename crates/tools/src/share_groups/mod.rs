@@ -10,6 +10,7 @@ use crate::exit::ToolExit;
 use crate::group_offsets::error;
 use crate::group_tool::GroupTool;
 use crate::options::Options;
+pub use crate::share_groups::arguments::USAGE;
 use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::ClientError;
@@ -34,7 +35,7 @@ const TOOL: GroupTool = GroupTool {
 const DESCRIBE_CALL: &str = "describeShareGroups";
 
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
-    let options = Options::parse(include_str!("../help/share-groups.txt"), &arguments)?;
+    let options = Options::parse(&USAGE, &arguments)?;
     arguments::check(&options)?;
     let mut client = TOOL.connect(&options)?;
     if options.has("list") {

@@ -1,14 +1,62 @@
 //! Checks that the options of `kafka-streams-groups` can be combined.
 
 use crate::exit::ToolExit;
-use crate::group_offsets::reset::check_scenarios;
-use crate::group_tool::{ACTIONS, check_available, check_describe, check_reset_mode, check_scope, count, refuse_if};
+use crate::group_offsets::reset::{NEW_OFFSETS, RESETTING, check_scenarios};
+use crate::group_tool::{
+    ACTIONS, ALL_GROUPS, GENERAL, MEMBERS, STATE, VERBOSE, check_available, check_describe, check_reset_mode,
+    check_scope, count, refuse_if,
+};
 use crate::options::Options;
+use crate::usage::{Usage, exactly_one, option, section};
+
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla streams-groups",
+    about: "List, describe and delete Kafka Streams groups; reset offsets",
+    sections: &[
+        exactly_one("Actions", &[
+            option("--list", "Print the ids of the groups"),
+            option("--describe", "Print the lag of groups, their members or their state"),
+            option("--reset-offsets", "Compute new offsets for groups that have no members"),
+            option("--delete", "Delete groups that have no members, with their offsets"),
+            option("--delete-offsets", "Delete the offsets that one --group has for input topics"),
+        ]),
+        section("Selection", &[
+            option("--group <ID>", "A group, which is the application.id; can be repeated"),
+            ALL_GROUPS,
+            option("--input-topic <NAME[:N,...]>",
+                "A topic or some of its partitions, to reset or delete offsets; can be repeated"),
+            option("--all-input-topics", "All partitions of source topics for which the group has an offset"),
+        ]),
+        section("Listing and describing", &[
+            option("--offsets", "Describe the lag (the default)"),
+            MEMBERS,
+            STATE,
+            VERBOSE,
+        ]),
+        NEW_OFFSETS,
+        RESETTING,
+        section("Internal topics", &[
+            option("--delete-internal-topic <NAME>", "After an executed reset, delete this topic; can be repeated"),
+            option("--delete-all-internal-topics",
+                "After an executed reset or --delete, delete the changelog and repartition topics"),
+        ]),
+        GENERAL,
+    ],
+    examples: &[
+        ("Show the members of an application and their tasks",
+         "ottla streams-groups --bootstrap-server localhost:9092 --describe --group counter --members"),
+        ("Let a stopped application begin again",
+         "ottla streams-groups --bootstrap-server localhost:9092 --reset-offsets --group counter --all-input-topics \
+          --to-earliest --delete-all-internal-topics --execute"),
+    ],
+    ..Usage::EMPTY
+};
 
 /// Checks the options, and reports the first mistake.
 pub fn check(options: &Options) -> Result<(), ToolExit> {
     check_available(options)?;
-    options.help_or_version("This tool helps to list, or describe streams groups.")?;
+    options.help_or_version()?;
     options.require(&["bootstrap-server"])?;
     check_describe(options)?;
     check_delete(options)?;

@@ -14,6 +14,7 @@ use crate::group_offsets::{OffsetsError, error};
 use crate::group_tool::GroupTool;
 use crate::java_exceptions;
 use crate::options::Options;
+pub use crate::streams_groups::arguments::USAGE;
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
@@ -31,7 +32,7 @@ const TOOL: GroupTool = GroupTool {
 const DESCRIBE_CALL: &str = "describeStreamsGroups";
 
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
-    let options = Options::parse(include_str!("../help/streams-groups.txt"), &arguments)?;
+    let options = Options::parse(&USAGE, &arguments)?;
     arguments::check(&options)?;
     let mut client = TOOL.connect(&options)?;
     if options.has("list") {

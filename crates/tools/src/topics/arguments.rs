@@ -2,11 +2,61 @@
 
 use crate::exit::ToolExit;
 use crate::options::Options;
-use crate::output::Output;
+use crate::output::{self, Output};
+use crate::usage::{GENERAL, Usage, exactly_one, option, section};
 use crate::{print_error, print_line};
 use ottla_config::{BrokerConfig, Properties, topic};
 use ottla_types::NodeId;
 use std::collections::BTreeSet;
+
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla topics",
+    about: "Create, list, describe, alter and delete topics",
+    sections: &[
+        exactly_one("Actions", &[
+            option("--list", "Print the names of topics"),
+            option("--describe", "Print the configs, leaders and replicas of topics"),
+            option("--create", "Create a topic"),
+            option("--alter", "Add partitions. `ottla configs` changes configs"),
+            option("--delete", "Delete topics with all their records"),
+        ]),
+        section("Topics", &[
+            option("--topic <NAME>", "The topic. Except for --create, it is a regular expression"),
+            option("--topic-id <ID>", "Describe the topic with this id"),
+            option("--exclude-internal", "Leave out topics such as __consumer_offsets"),
+            option("--if-exists", "Succeed even if no topic matches"),
+            option("--if-not-exists", "Succeed even if the topic to create exists"),
+        ]),
+        section("Creating and altering", &[
+            option("--partitions <N>", "Number of partitions in total [default: the cluster's]"),
+            option("--replication-factor <N>", "Number of replicas of a new topic [default: the cluster's]"),
+            option("--replica-assignment <LIST>",
+                "The brokers of each partition: 1:2,2:3 is two partitions with two replicas"),
+            option("--config <KEY=VALUE>", "A config of a new topic; can be repeated"),
+            option("--delete-config <KEY>", "Has no effect, except for a warning"),
+        ]),
+        section("Describing", &[
+            option("--under-replicated-partitions", "Only partitions with replicas that are out of sync"),
+            option("--at-min-isr-partitions", "Only partitions with exactly min.insync.replicas in sync"),
+            option("--under-min-isr-partitions", "Only partitions with fewer than that"),
+            option("--unavailable-partitions", "Only partitions without a live leader"),
+            option("--topics-with-overrides", "Only topics with configs that are not defaults, without partitions"),
+            option("--partition-size-limit-per-response <N>", "Partitions to ask for in one request [default: 2000]"),
+            output::OPTION,
+        ]),
+        GENERAL,
+    ],
+    examples: &[
+        ("Create a topic that keeps records for one day",
+         "ottla topics --bootstrap-server localhost:9092 --create --topic orders --partitions 6 --config \
+          cleanup.policy=compact"),
+        ("Show its partitions", "ottla topics --bootstrap-server localhost:9092 --describe --topic orders"),
+        ("Find partitions that lack a replica",
+         "ottla topics --bootstrap-server localhost:9092 --describe --under-replicated-partitions"),
+    ],
+    ..Usage::EMPTY
+};
 
 const ACTIONS: [&str; 5] = ["alter", "create", "describe", "list", "delete"];
 /// Options of `--describe` that select partitions in a certain state.
@@ -21,10 +71,7 @@ const OTHER_TOOL: &str = " (To alter topic configurations, the kafka-configs too
 
 /// Checks that there is exactly one action, and that the other options suit it. Also handles `--help` and `--version`.
 pub fn check(options: &Options, format: Output) -> Result<(), ToolExit> {
-    if options.is_empty() {
-        return Err(options.usage("Create, delete, describe, or change a topic."));
-    }
-    options.help_or_version("This tool helps to create, delete, describe, or change a topic.")?;
+    options.help_or_version()?;
     if ACTIONS.iter().filter(|action| options.has(action)).count() != 1 {
         return Err(
             options.usage("Command must include exactly one action: --list, --describe, --create, --alter or --delete")

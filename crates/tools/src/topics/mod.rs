@@ -9,6 +9,7 @@ use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::output::Output;
 use crate::topics::arguments::TopicSpec;
+pub use crate::topics::arguments::USAGE;
 use crate::{admin, output, print_line};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
@@ -34,7 +35,7 @@ const COLLIDE: &str = "WARNING: Due to limitations in metric names, topics with 
                        To avoid issues it is best to use either, but not both.";
 
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
-    let options = Options::parse_with(include_str!("../help/topics.txt"), &[output::OPTION], &arguments)?;
+    let options = Options::parse(&USAGE, &arguments)?;
     let format = Output::read(&options, &["create", "alter", "delete"])?;
     arguments::check(&options, format)?;
     let client = admin(&options)?;

@@ -9,6 +9,8 @@ mod producers;
 
 use crate::commands::{Arguments, NotRun};
 use crate::exit::ToolExit;
+use crate::usage::Number::{Integer, Long, Short};
+use crate::usage::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionDeclaration, SHORT_HELP, Usage, command, option, section};
 use crate::{Bootstrap, connect, java_order, table};
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::ClientError;
@@ -23,25 +25,77 @@ use ottla_system as system;
 use ottla_types::{ErrorCode, NodeId};
 use std::path::Path;
 
-/// Options with numeric values, and their Java types.
-const NUMBERS: [(&str, &str); 8] = [
-    ("--partition", "Integer"),
-    ("--broker-id", "Integer"),
-    ("--max-transaction-timeout", "Integer"),
-    ("--coordinator-epoch", "Integer"),
-    ("--duration-filter", "Long"),
-    ("--start-offset", "Long"),
-    ("--producer-id", "Long"),
-    ("--producer-epoch", "Short"),
-];
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "ottla transactions",
+    about: "List and describe transactions, and abort hanging ones",
+    sections: &[
+        section("Options", &[
+            BOOTSTRAP_SERVER.required(),
+            COMMAND_CONFIG,
+            SHORT_HELP,
+            option("-v, --version", "Print the release of Kafka that this tool matches"),
+        ]),
+    ],
+    commands: &[
+        command("list", "Print the transactional ids with their states", &[section("Options", &[
+            option("--duration-filter <MS>", "Only transactions that have run for longer").number(Long),
+            option("--transactional-id-pattern <REGEX>", "Only ids that match"),
+            SHORT_HELP,
+        ])]),
+        command("describe", "Print what the coordinator knows about a transactional id", &[section("Options", &[
+            option("--transactional-id <ID>", "The transactional id").required(),
+            SHORT_HELP,
+        ])]),
+        command("describe-producers", "Print what a partition knows about its producers", &[section("Options", &[
+            TOPIC,
+            PARTITION,
+            option("--broker-id <ID>", "Ask the replica on this broker [default: the leader]").number(Integer),
+            SHORT_HELP,
+        ])]),
+        command("abort", "Abort a hanging transaction in one partition, without its coordinator", &[
+            section("Options", &[
+                TOPIC,
+                PARTITION,
+                option("--start-offset <OFFSET>", "Where the transaction begins, as find-hanging prints it")
+                    .number(Long),
+                SHORT_HELP,
+            ]),
+            section("Instead of --start-offset, all of these", &[
+                option("--producer-id <ID>", "The producer id for the abort marker").number(Long),
+                option("--producer-epoch <N>", "That producer's epoch").number(Short),
+                option("--coordinator-epoch <N>", "The last coordinator epoch that the partition has seen")
+                    .number(Integer),
+            ]),
+        ]),
+        command("find-hanging", "Find open transactions that no coordinator will end", &[section("Options", &[
+            option("--broker-id <ID>", "Search the replicas on this broker. This or --topic is needed").number(Integer),
+            option("--topic <NAME>", "Search this topic"),
+            option("--partition <N>", "Search only this partition of --topic").number(Integer),
+            option("--max-transaction-timeout <MINUTES>",
+                "Skip producers that have written within this time [default: 15]").number(Integer),
+            SHORT_HELP,
+        ])]),
+        command("forceTerminateTransaction", "Fence a producer, which aborts its transaction in all partitions", &[
+            section("Options", &[option("--transactionalId <ID>", "Its transactional id").required(), SHORT_HELP]),
+        ]),
+    ],
+    examples: &[
+        ("List transactions that have run for more than a minute",
+         "ottla transactions --bootstrap-server localhost:9092 list --duration-filter 60000"),
+        ("Find out why read_committed consumers of a topic are stuck",
+         "ottla transactions --bootstrap-server localhost:9092 find-hanging --topic orders"),
+        ("Abort a transaction that find-hanging has printed",
+         "ottla transactions --bootstrap-server localhost:9092 abort --topic orders --partition 0 --start-offset 42"),
+    ],
+    ..Usage::EMPTY
+};
+
+const TOPIC: OptionDeclaration = option("--topic <NAME>", "The topic").required();
+const PARTITION: OptionDeclaration = option("--partition <N>", "The partition").number(Integer).required();
 
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
-    let help = include_str!("../help/transactions.txt");
-    let arguments = Arguments::parse(help, &arguments, &NUMBERS).map_err(|wrong| match wrong {
-        // Kafka's tool prints the help to standard output, but exits with an error code.
-        NotRun::Help(help) => ToolExit::failed_openly(help.trim_end()),
-        wrong => wrong.into(),
-    })?;
+    let arguments = Arguments::parse(&USAGE, &arguments).map_err(NotRun::failing_after_help)?;
     let bootstrap = arguments.text("--bootstrap-server").unwrap_or_default();
     let config = arguments.text("--command-config");
     if let Some(file) = config.filter(|file| !Path::new(file).exists()) {
