@@ -264,3 +264,14 @@ fn rpk_topic_describe_shows_the_requested_sections() {
     assert_eq!(said.status, Some(1));
     assert!(said.errors.contains("UNKNOWN_TOPIC_OR_PARTITION"), "{}", said.errors);
 }
+
+#[test]
+fn help_needs_no_cluster_and_starts_no_broker() {
+    for (words, expected) in [
+        (&["--help"][..], "\nCommands:\n"),
+        (&["redpanda", "start", "--help"], "\nCommands:\n"),
+        (&["topic", "ls", "-h"], "\nUsage: rpk [OPTIONS] topic list "),
+    ] {
+        assert!(done(words, &[], "").contains(expected), "{words:?}");
+    }
+}

@@ -8,19 +8,24 @@ use ottla_system as system;
 use ottla_text::json::Json;
 use ottla_tools::exit::ToolExit;
 use ottla_tools::print_line;
+use ottla_tools::usage::{Usage, command, option, section};
 use std::fs;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Flags of `rpk cluster health`, in the notation of `flags.rs`.
-pub const HEALTH: &[&str] = &["w:watch", "e:exit-when-healthy"];
-/// Flags of `rpk cluster info`. Without the first three, all sections are printed.
-pub const INFO: &[&str] = &[
-    "b:print-brokers",
-    "c:print-cluster",
-    "t:print-topics",
-    "i:print-internal-topics",
-];
+#[rustfmt::skip]
+pub const HEALTH: Usage = command("cluster health", "Say whether the cluster is healthy", &[section("Options", &[
+    option("-w, --watch", "Keep checking"),
+    option("-e, --exit-when-healthy", "Keep checking until it is healthy"),
+])]);
+
+#[rustfmt::skip]
+pub const INFO: Usage = command("cluster info", "Print the cluster id, brokers and topics", &[section("Options", &[
+    option("-c, --print-cluster", "Print the cluster id, and no part that is not asked for"),
+    option("-b, --print-brokers", "The same for the brokers"),
+    option("-t, --print-topics", "The same for the topics"),
+    option("-i, --print-internal-topics", "Include internal topics"),
+])]).with_arguments("[TOPIC]...");
 
 const PATH: &str = "/v1/cluster/health_overview";
 /// Pause between two health checks.

@@ -19,29 +19,30 @@ use ottla_system as system;
 use ottla_system::Instant;
 use ottla_text::json::Json;
 use ottla_tools::exit::ToolExit;
+use ottla_tools::usage::{Usage, command, option, section};
 use regex::Regex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::io::Write;
 use std::time::Duration;
 
-/// Flags of `rpk topic consume`, in the notation of `flags.rs`.
-pub const FLAGS: &[&str] = &[
-    "n:num=",
-    "o:offset=",
-    "f:format=",
-    "g:group=",
-    "p:partitions=",
-    "r:regex",
-    "pretty-print",
-    "meta-only",
-    "read-committed",
-    "fetch-max-bytes=",
-    "rack=",
-    // Accepted, but without effect.
-    "b:balancer=",
-    "fetch-max-wait=",
-];
+#[rustfmt::skip]
+pub const USAGE: Usage = command("topic consume", "Consume records and print them", &[section("Options", &[
+    option("-n, --num <N>", "End after this many records [default: never]"),
+    option("-o, --offset <RANGE>",
+        "start (the default), end, 47, +2 after the start, -3 before the end, 10:20, :end or @-1h:end"),
+    option("-p, --partitions <N,...>", "Only these partitions"),
+    option("-g, --group <ID>", "Join this group. --offset then only chooses between start and end"),
+    option("-r, --regex", "The arguments are regular expressions for whole names"),
+    option("-f, --format <FORMAT>", "A format like '%k %v\\n' for key and value [default: json]"),
+    option("--pretty-print", "Print JSON on several lines. It is on, unless set with =false"),
+    option("--meta-only", "Leave the value out of the JSON"),
+    option("--read-committed", "Leave out aborted and open transactions"),
+    option("--fetch-max-bytes <BYTES>", "Sets fetch.max.bytes"),
+    option("--rack <NAME>", "Sets client.rack"),
+    option("-b, --balancer <NAME>", "Has no effect"),
+    option("--fetch-max-wait <TIME>", "Has no effect"),
+])]).with_arguments("<TOPIC>...");
 
 /// How often to check whether the ends are reached. Waiting for a record is not enough, because the last offsets may
 /// hold transaction markers.

@@ -9,18 +9,19 @@ use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
 use ottla_messages::describe_configs_response::DescribeConfigsResult;
 use ottla_messages::metadata_response::MetadataResponseTopic;
 use ottla_tools::exit::ToolExit;
+use ottla_tools::usage::{Usage, command, option, section};
 use ottla_tools::{print_line, topic_configs};
 use ottla_types::ErrorCode;
 use std::collections::BTreeMap;
 
-/// Flags of `rpk topic describe`, in the notation of `flags.rs`.
-pub const FLAGS: &[&str] = &[
-    "r:regex",
-    "a:print-all",
-    "c:print-configs",
-    "p:print-partitions",
-    "s:print-summary",
-];
+#[rustfmt::skip]
+pub const USAGE: Usage = command("topic describe", "Print the summary and configs of topics", &[section("Options", &[
+    option("-s, --print-summary", "Print the summary, and no part that is not asked for"),
+    option("-c, --print-configs", "The same for the configs"),
+    option("-p, --print-partitions", "The same for the partitions, with their replicas and offsets"),
+    option("-a, --print-all", "Print all three parts"),
+    option("-r, --regex", "The arguments are regular expressions for whole names"),
+])]).with_arguments("<TOPIC>...");
 
 /// Prints the sections for each selected topic. If a named topic does not exist, fails before anything is printed.
 pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {

@@ -1,27 +1,7 @@
 //! Parses the flags of `rpk` in all forms that Go programs accept: `-n 3`, `-n3`, `--num 3` and `--num=3`.
 
-/// Flags of all commands. `X:config-opt=` declares `-X VALUE` and `--config-opt VALUE`. Without `=`, a flag has no
-/// value.
-const EVERYWHERE: &[&str] = &[
-    "X:config-opt=",
-    "brokers=",
-    "user=",
-    "password=",
-    "sasl-mechanism=",
-    "tls-enabled",
-    "tls-truststore=",
-    "tls-cert=",
-    "tls-key=",
-    "api-urls=",
-    "admin-api-tls-enabled",
-    "admin-api-tls-truststore=",
-    "admin-api-tls-cert=",
-    "admin-api-tls-key=",
-    "config=",
-    "profile=",
-    "ignore-profile",
-    "v:verbose",
-];
+use crate::rpk::USAGE;
+use ottla_tools::usage::{OptionDeclaration, Usage, Value};
 
 /// The flags and arguments of a command.
 #[derive(Debug, Default)]
@@ -32,36 +12,12 @@ pub struct Flags {
     pub arguments: Vec<String>,
 }
 
-/// A flag that a command accepts.
-struct Flag {
-    short: Option<char>,
-    long: &'static str,
-    has_value: bool,
-}
-
-impl Flag {
-    /// Parses a declaration like `n:num=`.
-    fn read(text: &'static str) -> Flag {
-        let (short, long) = text.split_once(':').unwrap_or(("", text));
-        Flag {
-            short: short.chars().next(),
-            long: long.trim_end_matches('='),
-            has_value: long.ends_with('='),
-        }
-    }
-}
-
 /// Splits a command line into the two words of the command, such as `topic create`, and everything else. Flags of all
 /// commands may stand before or between these words. A missing word is empty.
 pub fn command(words: &[String]) -> ([&str; 2], Vec<String>) {
-    let known: Vec<Flag> = EVERYWHERE.iter().copied().map(Flag::read).collect();
     let wants_value = |word: &str| {
-        known.iter().any(|flag| {
-            let is_short = flag
-                .short
-                .is_some_and(|short| word.strip_prefix('-') == Some(short.encode_utf8(&mut [0; 4])));
-            flag.has_value && (is_short || word.strip_prefix("--") == Some(flag.long))
-        })
+        let mut with_values = USAGE.options().filter(|flag| has_value(flag));
+        with_values.any(|flag| flag.names().any(|name| name == word))
     };
     let (mut command, mut others) = (Vec::new(), Vec::new());
     let mut rest = words.iter();
@@ -82,12 +38,15 @@ pub fn command(words: &[String]) -> ([&str; 2], Vec<String>) {
     ([(); 2].map(|()| command.next().unwrap_or_default()), others)
 }
 
+fn has_value(flag: &OptionDeclaration) -> bool {
+    flag.value() != Value::None
+}
+
 impl Flags {
-    /// Parses the words that follow the command. `own` declares the command's flags in the notation of `EVERYWHERE`.
-    /// All words after `--` are arguments.
-    pub fn read(words: &[String], own: &'static [&'static str]) -> Result<Flags, String> {
+    /// Parses the words that follow the command. All words after `--` are arguments.
+    pub fn read(words: &[String], command: &Usage) -> Result<Flags, String> {
         // If a letter is declared twice, the command's own flag wins.
-        let known: Vec<Flag> = own.iter().chain(EVERYWHERE).copied().map(Flag::read).collect();
+        let known = Vec::from_iter(command.options().chain(USAGE.options()));
         let mut flags = Flags::default();
         let mut words = words.iter();
         while let Some(word) = words.next() {
@@ -98,10 +57,10 @@ impl Flags {
                     Some((name, value)) => (name, Some(value.to_owned())),
                     None => (long, None),
                 };
-                let flag = known.iter().find(|flag| flag.long == name);
+                let flag = known.iter().find(|flag| flag.bare_name() == name);
                 let flag = flag.ok_or_else(|| format!("unknown flag: --{name}"))?;
                 let following = || {
-                    if flag.has_value {
+                    if has_value(flag) {
                         words.next().cloned()
                     } else {
                         Some("true".to_owned())
@@ -109,7 +68,7 @@ impl Flags {
                 };
                 let value = value.or_else(following);
                 let value = value.ok_or_else(|| format!("flag needs an argument: --{name}"))?;
-                flags.given.push((flag.long, value));
+                flags.given.push((flag.bare_name(), value));
             } else if word.len() > 1 && word.starts_with('-') {
                 flags.read_short(word, &known, &mut words)?;
             } else {
@@ -124,17 +83,18 @@ impl Flags {
     fn read_short<'w>(
         &mut self,
         word: &str,
-        known: &[Flag],
+        known: &[&OptionDeclaration],
         words: &mut impl Iterator<Item = &'w String>,
     ) -> Result<(), String> {
         let mut letters = word.chars();
         letters.next();
         while let Some(letter) = letters.next() {
-            let flag = known.iter().find(|flag| flag.short == Some(letter));
+            let short = format!("-{letter}");
+            let flag = known.iter().find(|flag| flag.short_name() == Some(&short));
             // The message names only the letter, because the rest may be a password.
             let flag = flag.ok_or_else(|| format!("unknown shorthand flag: '{letter}'"))?;
-            if !flag.has_value {
-                self.given.push((flag.long, "true".to_owned()));
+            if !has_value(flag) {
+                self.given.push((flag.bare_name(), "true".to_owned()));
                 continue;
             }
             let rest = letters.as_str();
@@ -143,7 +103,7 @@ impl Flags {
                 value => Some(value.to_owned()),
             };
             let value = value.ok_or_else(|| format!("flag needs an argument: '{letter}' in {word}"))?;
-            self.given.push((flag.long, value));
+            self.given.push((flag.bare_name(), value));
             break;
         }
         Ok(())
@@ -192,7 +152,7 @@ mod tests {
 
     #[test]
     fn flags_are_parsed_like_those_of_go_programs() {
-        let own = &["n:num=", "r:regex", "p:partitions=", "f:format="];
+        let own = &crate::rpk::consume::USAGE;
         for (text, num, regex, arguments) in [
             ("t -n 3", Some("3"), false, "t"),
             ("-n3 t -r", Some("3"), true, "t"),

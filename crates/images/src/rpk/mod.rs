@@ -25,8 +25,62 @@ use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::settings::ClientSettings;
 use ottla_tools::exit::ToolExit;
+use ottla_tools::usage::{SHORT_HELP, Usage, command, option, section};
 use std::error::Error;
 use std::fs;
+
+/// The options here belong to all commands.
+#[rustfmt::skip]
+pub const USAGE: Usage = Usage {
+    name: "rpk",
+    about: "The commands of Redpanda's rpk that containers and scripts call, for Ottla",
+    sections: &[
+        section("Brokers", &[
+            option("--brokers <HOST:PORT,...>", "Brokers to connect to"),
+            option("--user <NAME>", "Log in as this user"),
+            option("--password <PASSWORD>", "That user's password"),
+            option("--sasl-mechanism <NAME>", "The mechanism for the login"),
+            option("--tls-enabled", "Use TLS"),
+            option("--tls-truststore <FILE>", "Certificates to trust, as PEM"),
+            option("--tls-cert <FILE>", "The client's certificate, as PEM"),
+            option("--tls-key <FILE>", "Its private key, as PEM"),
+        ]),
+        section("Admin API, for health and users", &[
+            option("--api-urls <HOST:PORT,...>", "Its addresses"),
+            option("--admin-api-tls-enabled", "Use TLS"),
+            option("--admin-api-tls-truststore <FILE>", "Certificates to trust, as PEM"),
+            option("--admin-api-tls-cert <FILE>", "The client's certificate, as PEM"),
+            option("--admin-api-tls-key <FILE>", "Its private key, as PEM"),
+        ]),
+        section("General options", &[
+            option("-X, --config-opt <KEY=VALUE>",
+                "One of the above by its key, such as brokers, user, pass, tls.ca or admin.hosts"),
+            option("--config <FILE>", "Only /etc/redpanda/redpanda.yaml is accepted"),
+            option("--profile <NAME>", "Is refused, because there are no profiles"),
+            option("--ignore-profile", "Has no effect"),
+            option("-v, --verbose", "Has no effect"),
+            SHORT_HELP,
+        ]),
+    ],
+    commands: &[
+        topics::CREATE,
+        topics::DELETE,
+        describe::USAGE,
+        topics::LIST,
+        produce::USAGE,
+        consume::USAGE,
+        cluster::HEALTH,
+        cluster::INFO,
+        users::USAGE,
+        command("redpanda start", "Start a broker with Redpanda's options and configuration files", &[]),
+    ],
+    examples: &[
+        ("Create a topic", "rpk topic create orders --partitions 3"),
+        ("Send a record", "echo hello | rpk topic produce orders --key 42"),
+        ("Print all records of a topic, and end", "rpk topic consume orders --offset :end"),
+    ],
+    ..Usage::EMPTY
+};
 
 /// Configuration file of the node.
 const FILE: &str = "/etc/redpanda/redpanda.yaml";
@@ -61,7 +115,9 @@ const KNOWN: &str = "rpk: only redpanda start, cluster health or info, security 
 /// Runs a command; `words` are the arguments after `rpk`. Only `redpanda start` returns a broker to start. All other
 /// commands have ended when this returns.
 pub fn run(words: &[String]) -> Result<Action, Box<dyn Error>> {
+    let wants_help = words.iter().any(|word| word == "--help" || word == "-h");
     if let [redpanda, start, options @ ..] = words
+        && !wants_help
         && redpanda == "redpanda"
         && start == "start"
     {
@@ -69,19 +125,23 @@ pub fn run(words: &[String]) -> Result<Action, Box<dyn Error>> {
     }
     let (command, rest) = flags::command(words);
     let known = match command {
-        ["cluster", "health"] => cluster::HEALTH,
-        ["cluster", "info" | "metadata" | "status"] => cluster::INFO,
+        ["cluster", "health"] => &cluster::HEALTH,
+        ["cluster", "info" | "metadata" | "status"] => &cluster::INFO,
         // Older versions call it `acl user`.
-        ["security" | "acl", "user"] => users::FLAGS,
-        ["topic", "create"] => topics::CREATE,
-        ["topic", "delete"] => topics::DELETE,
-        ["topic", "describe" | "info"] => describe::FLAGS,
-        ["topic", "list" | "ls"] => topics::LIST,
-        ["topic", "produce"] => produce::FLAGS,
-        ["topic", "consume"] => consume::FLAGS,
+        ["security" | "acl", "user"] => &users::USAGE,
+        ["topic", "create"] => &topics::CREATE,
+        ["topic", "delete"] => &topics::DELETE,
+        ["topic", "describe" | "info"] => &describe::USAGE,
+        ["topic", "list" | "ls"] => &topics::LIST,
+        ["topic", "produce"] => &produce::USAGE,
+        ["topic", "consume"] => &consume::USAGE,
+        _ if wants_help => return Ok(help(None)),
         _ => return Err(KNOWN.into()),
     };
     let mut flags = Flags::read(&rest, known)?;
+    if flags.has("help") {
+        return Ok(help(Some(known)));
+    }
     if command[1] == "user" {
         users::read_password(&mut flags);
     }
@@ -100,6 +160,10 @@ pub fn run(words: &[String]) -> Result<Action, Box<dyn Error>> {
         }
     });
     Ok(Action::Done(ended))
+}
+
+fn help(command: Option<&'static Usage>) -> Action {
+    Action::Done(ToolExit::told(USAGE.help(command).to_string()).report())
 }
 
 /// Collects the connection settings. `-X` wins over the older flags, and these win over variables like `RPK_TLS_CA`.
@@ -207,21 +271,36 @@ mod tests {
         let environment = environment
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .into();
-        let keys = keys(&Flags::read(&words, &[]).unwrap(), &environment).unwrap();
+        let keys = keys(&Flags::read(&words, &Usage::EMPTY).unwrap(), &environment).unwrap();
         let keys: Vec<String> = keys.iter().map(|(key, value)| format!("{key}={value}")).collect();
         assert_eq!(
             keys.join(" "),
             "admin.hosts=h:2 brokers=h:1 pass=d tls.ca=ca.pem tls.enabled=true user=b"
         );
         for ignored in ["--profile=a", "--config=a.yaml"] {
-            let flags = Flags::read(&[ignored.to_owned()], &[]).unwrap();
+            let flags = Flags::read(&[ignored.to_owned()], &Usage::EMPTY).unwrap();
             assert!(super::keys(&flags, &Environment::new()).is_err(), "{ignored}");
         }
         for wrong in ["secret", "password=secret"] {
             let words = ["-X".to_owned(), wrong.to_owned()];
-            let flags = Flags::read(&words, &[]).unwrap();
+            let flags = Flags::read(&words, &Usage::EMPTY).unwrap();
             let refused = super::keys(&flags, &Environment::new()).expect_err(wrong);
             assert!(!refused.contains("secret"), "{refused}");
+        }
+    }
+
+    #[test]
+    fn the_examples_are_valid_and_the_help_fits_the_width() {
+        for (_, line) in USAGE.examples {
+            let words = line.split_once("rpk ").unwrap().1.split(' ');
+            let words: Vec<String> = words.map(str::to_owned).collect();
+            let (name, rest) = flags::command(&words);
+            let command = USAGE.commands.iter().find(|command| command.name == name.join(" "));
+            Flags::read(&rest, command.expect(line)).expect(line);
+        }
+        for command in USAGE.commands.iter().map(Some).chain([None]) {
+            let help = USAGE.help(command).to_string();
+            assert!(help.lines().all(|line| line.len() <= 120), "{help}");
         }
     }
 

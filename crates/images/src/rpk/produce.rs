@@ -11,26 +11,26 @@ use ottla_client::client::producer::{Delivery, Outgoing, Producer};
 use ottla_system as system;
 use ottla_system::locks::Mutex;
 use ottla_tools::exit::ToolExit;
+use ottla_tools::usage::{Usage, command, option, section};
 use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::io::Write;
 use std::sync::Arc;
 
-/// Flags of `rpk topic produce`, in the notation of `flags.rs`.
-pub const FLAGS: &[&str] = &[
-    "k:key=",
-    "f:format=",
-    "o:output-format=",
-    "H:header=",
-    "p:partition=",
-    "z:compression=",
-    "Z:tombstone",
-    "acks=",
-    "allow-auto-topic-creation",
-    // Accepted, but without effect.
-    "delivery-timeout=",
-    "max-message-bytes=",
-];
+#[rustfmt::skip]
+pub const USAGE: Usage = command("topic produce", "Produce records from standard input", &[section("Options", &[
+    option("-f, --format <FORMAT>", "How the input is split, such as '%k %v\\n' for key and value [default: %v\\n]"),
+    option("-o, --output-format <FORMAT>", "What to print for each record that is written"),
+    option("-k, --key <KEY>", "The key of records that have none in the input"),
+    option("-H, --header <KEY:VALUE>", "A header for all records; can be repeated"),
+    option("-p, --partition <N>", "Write to this partition"),
+    option("-Z, --tombstone", "Send empty values as null"),
+    option("-z, --compression <CODEC>", "none, gzip, snappy (the default), lz4 or zstd"),
+    option("--acks <0|1|-1>", "Wait for no replica, the leader, or all in sync (the default)"),
+    option("--allow-auto-topic-creation", "Let the broker create a missing topic"),
+    option("--delivery-timeout <TIME>", "Has no effect"),
+    option("--max-message-bytes <BYTES>", "Has no effect"),
+])]).with_arguments("[TOPIC]");
 
 /// Default of `--output-format`.
 const OUTPUT: &str = "Produced to partition %p at offset %o with timestamp %d.\\n";

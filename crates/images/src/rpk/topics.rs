@@ -13,19 +13,29 @@ use ottla_messages::delete_topics_response::DeleteTopicsResponse;
 use ottla_messages::metadata_response::MetadataResponseTopic;
 use ottla_tools::exit::ToolExit;
 use ottla_tools::print_line;
+use ottla_tools::usage::{Usage, command, option, section};
 use ottla_types::ErrorCode;
 use regex::Regex;
 
-/// Flags of `rpk topic create`, in the notation of `flags.rs`. The next two constants are those of `delete` and `list`.
-pub const CREATE: &[&str] = &[
-    "p:partitions=",
-    "r:replicas=",
-    "c:topic-config=",
-    "d:dry",
-    "if-not-exists",
-];
-pub const DELETE: &[&str] = &["r:regex"];
-pub const LIST: &[&str] = &["i:internal", "r:regex"];
+#[rustfmt::skip]
+pub const CREATE: Usage = command("topic create", "Create topics", &[section("Options", &[
+    option("-p, --partitions <N>", "Number of partitions [default: the cluster's]"),
+    option("-r, --replicas <N>", "Number of replicas [default: the cluster's]"),
+    option("-c, --topic-config <KEY=VALUE>", "A config of the new topics; can be repeated"),
+    option("-d, --dry", "Only ask whether they can be created"),
+    option("--if-not-exists", "Succeed even if a topic exists"),
+])]).with_arguments("<TOPIC>...");
+
+#[rustfmt::skip]
+pub const DELETE: Usage = command("topic delete", "Delete topics with all their records", &[section("Options", &[
+    option("-r, --regex", "The arguments are regular expressions for whole names"),
+])]).with_arguments("<TOPIC>...");
+
+#[rustfmt::skip]
+pub const LIST: Usage = command("topic list", "List topics", &[section("Options", &[
+    option("-i, --internal", "Include internal topics"),
+    option("-r, --regex", "The arguments are regular expressions for whole names"),
+])]).with_arguments("[TOPIC]...");
 
 /// Time limit within which the broker must complete a change.
 const TIMEOUT_MS: i32 = 5_000;

@@ -8,10 +8,14 @@ use ottla_text::json::Json;
 use ottla_text::percent;
 use ottla_tools::exit::ToolExit;
 use ottla_tools::print_line;
+use ottla_tools::usage::{Usage, command, option, section};
 use std::fs;
 
-/// Flags of `rpk security user`, in the notation of `flags.rs`.
-pub const FLAGS: &[&str] = &["p:new-password=", "mechanism="];
+#[rustfmt::skip]
+pub const USAGE: Usage = command("security user", "Manage SCRAM users", &[section("Options", &[
+    option("-p, --new-password <PASSWORD>", "The password of that user. If it is missing, --password is taken for it"),
+    option("--mechanism <NAME>", "SCRAM-SHA-256 (the default) or SCRAM-SHA-512"),
+])]).with_arguments("<list|create NAME|update NAME|delete NAME>");
 
 const PATH: &str = "/v1/security/users";
 const DEFAULT_MECHANISM: &str = "SCRAM-SHA-256";
