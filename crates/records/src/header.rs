@@ -11,8 +11,8 @@
 //!       23  last offset delta
 //! ```
 //!
-//! The checksum covers everything from the attributes to the end of the batch. So a leader can set the base offset and
-//! the leader epoch without computing it again.
+//! Only the bytes after the checksum are checksummed. So a leader can set the base offset and the leader epoch without
+//! computing it again.
 
 use crate::compress::Codec;
 use ottla_types::{LeaderEpoch, NO_PRODUCER_ID, Offset, ProducerEpoch, ProducerId, Timestamp, part};

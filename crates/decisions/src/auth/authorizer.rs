@@ -127,8 +127,8 @@ impl Authorizer {
         !self.super_users.contains(&requester.principal) && for_one_host.any(gains)
     }
 
-    /// Whether the principal may do this on at least one resource of the type. A denied prefix overrides all allowed
-    /// names and prefixes that begin with it.
+    /// Whether the principal has this right for any name of the type. A denied prefix overrides all allowed names and
+    /// prefixes that begin with it.
     pub fn authorize_any(&self, acls: &Acls, requester: &Requester, operation: Operation, kind: ResourceType) -> bool {
         let nameless = match kind {
             ResourceType::Topic => Resource::Topic(NAMELESS),
