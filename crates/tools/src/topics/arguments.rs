@@ -50,7 +50,7 @@ pub const USAGE: Usage = Usage {
     examples: &[
         ("Create a topic that keeps records for one day",
          "ottla topics --bootstrap-server localhost:9092 --create --topic orders --partitions 6 --config \
-          cleanup.policy=compact"),
+          retention.ms=86400000"),
         ("Show its partitions", "ottla topics --bootstrap-server localhost:9092 --describe --topic orders"),
         ("Find partitions that lack a replica",
          "ottla topics --bootstrap-server localhost:9092 --describe --under-replicated-partitions"),
