@@ -85,13 +85,18 @@ impl Admin {
         }
     }
 
-    /// Asks the leader, because the metadata of other brokers may be older.
+    /// Asks the leader, because the metadata of other brokers may be older. Even the leader stops waiting for a fenced
+    /// follower a moment before its metadata shows that, so only replicas that answer are counted.
     async fn has_enough_in_sync(&mut self, partition: Partition) -> bool {
         let leader = self.client.leader(partition.index).await;
         let topics = self.client.metadata_of(leader).await.map(|metadata| metadata.topics);
         let mut partitions = topics.iter().flatten().flat_map(|topic| &topic.partitions);
         let known = partitions.find(|known| known.partition_index == partition.index);
-        known.is_some_and(|known| known.isr_nodes.len() >= brokers().len().min(HIGHEST_MIN_ISR.load(Ordering::Relaxed)))
+        let mut answering = 0;
+        for replica in known.iter().flat_map(|known| &known.isr_nodes) {
+            answering += usize::from(self.client.metadata_of(*replica).await.is_ok());
+        }
+        answering >= brokers().len().min(HIGHEST_MIN_ISR.load(Ordering::Relaxed))
     }
 
     /// Returns whether the deletion was acknowledged.
