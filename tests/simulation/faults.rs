@@ -44,7 +44,6 @@ enum Kind {
     LostPackets,
     LateRequests,
     ReturnAlone,
-    LeaderRestartsAlone,
     Damage,
     FullDisk,
     ShortOfFiles,
@@ -56,7 +55,7 @@ enum Kind {
     RivalCandidate,
 }
 
-const KINDS: [Kind; 19] = [
+const KINDS: [Kind; 18] = [
     Kind::Death,
     Kind::DeathWithinAChange,
     Kind::PowerFailure,
@@ -67,7 +66,6 @@ const KINDS: [Kind; 19] = [
     Kind::LostPackets,
     Kind::LateRequests,
     Kind::ReturnAlone,
-    Kind::LeaderRestartsAlone,
     Kind::Damage,
     Kind::FullDisk,
     Kind::ShortOfFiles,
@@ -119,13 +117,7 @@ const BETWEEN_NODES: [i16; 9] = [
 /// Each run uses only some kinds of faults. Too many kinds hide each other's effects, and make a failure harder to
 /// understand.
 fn some_kinds(keeps_records: bool) -> Vec<Kind> {
-    let needs_others = [
-        Kind::LateRequests,
-        Kind::ReturnAlone,
-        Kind::LeaderRestartsAlone,
-        Kind::Damage,
-        Kind::ChangedDisk,
-    ];
+    let needs_others = [Kind::LateRequests, Kind::ReturnAlone, Kind::Damage, Kind::ChangedDisk];
     let needs_dirs = [Kind::FailedDir, Kind::ChangedDisk];
     let needs_quorum = [Kind::ControllersLosePower, Kind::ChangedVoters];
     // A voter of a static quorum must keep its metadata log.
@@ -201,6 +193,11 @@ impl Faults {
                 flipped.expect("the files of a broker");
             }));
         }
+        // This comes first, because other faults would nearly always get another leader elected.
+        if matches!(Focus::of_this_run(), Focus::Partitions | Focus::Tier) && !is_alone() && random::once_in(3) {
+            sleep(Duration::from_secs(2) + up_to(2_000)).await;
+            this.restart_leader_alone().await;
+        }
         while Instant::now() < until {
             sleep(up_to(4_000)).await;
             let this = this.clone();
@@ -254,7 +251,6 @@ impl Faults {
             Kind::LostPackets => self.lose_packets(any(&[any_node, CLIENTS])).await,
             Kind::LateRequests => self.hold_up_requests().await,
             Kind::ReturnAlone => self.come_back_alone().await,
-            Kind::LeaderRestartsAlone => self.restart_leader_alone().await,
             Kind::Damage => self.damage(self.weak).await,
             Kind::ControllersLosePower => self.controllers_lose_power().await,
             Kind::ChangedVoters => self.change_voters().await,
@@ -607,12 +603,9 @@ impl Faults {
             NUMBERS.partition(2)
         };
         let mut client = Client::new("admin", partition.topic.name);
-        let Ok(leader) = timeout(Duration::from_secs(5), client.leader(partition.index)).await else {
-            return;
-        };
-        let leader = leader as HostId;
+        let leader = client.leader(partition.index).await as HostId;
         self.history
-            .note(format_args!("{leader} will restart without its followers"));
+            .fault(format_args!("{leader} will restart without its followers"));
         let followers = || brokers().iter().copied().filter(|node| *node != leader);
         let lives = Vec::from_iter(followers().filter_map(|node| self.cluster.life(node)));
         lives.iter().for_each(|life| life.stop());
@@ -620,17 +613,15 @@ impl Faults {
         for node in followers() {
             self.cluster.kill(node).await;
         }
-        let restart = async {
-            self.halt(leader).await;
-            self.cluster.start(leader);
-        };
-        // With combined nodes, a clean stop waits for the quorum.
-        let come_back = async {
-            for node in followers() {
-                self.back(node).await;
-            }
-        };
-        tokio::join!(restart, come_back);
+        // Mostly until they are fenced. Otherwise a clean stop hands the partition to one of them.
+        sleep(Duration::from_secs(2) + up_to(2_000)).await;
+        // Among combined nodes, a clean stop waits for the quorum.
+        if timeout(Duration::from_secs(5), self.halt(leader)).await.is_err() {
+            self.cluster.kill(leader).await;
+        }
+        self.cluster.start(leader);
+        sleep(up_to(2_000)).await;
+        followers().for_each(|node| self.cluster.start(node));
     }
 
     async fn fill_disk(&self, node: HostId) {

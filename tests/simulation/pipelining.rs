@@ -1,10 +1,11 @@
-//! An idempotent producer that has up to five requests in flight, as Java's has. It retries each batch until it is
-//! acknowledged, so a leader that has forgotten one of them keeps the producer from finishing.
+//! An idempotent producer that behaves like Java's: it has up to five requests in flight, and if the oldest batch is
+//! refused as out of order, it sends all of them again in a new epoch. So a leader that has forgotten one of them causes
+//! duplicates.
 
 use crate::client::Client;
 use crate::history::History;
 use crate::topics::{LARGE, Partition};
-use crate::writers::{batch, producer_id, request};
+use crate::writers::{OUT_OF_ORDER_SEQUENCE_NUMBER, batch, producer_id, request};
 use bytes::Bytes;
 use ottla_messages::produce_response::ProduceResponse;
 use ottla_records::build::BatchSpec;
@@ -29,16 +30,19 @@ pub struct PipeliningProducer {
     partition: Partition,
     history: Arc<History>,
     stop: watch::Receiver<bool>,
-    /// Has the producer id and the next sequence number.
-    next: BatchSpec,
+    /// The highest one that it has seen.
+    leader_epoch: i32,
+    /// The producer id, the epoch and the sequence number of the oldest unanswered batch.
+    spec: BatchSpec,
+    acknowledged: usize,
     unanswered: VecDeque<Unanswered>,
     large_batches_left: usize,
 }
 
 /// A batch with one record.
 struct Unanswered {
-    value: String,
-    bytes: Bytes,
+    /// The size, if it is a large one.
+    size: Option<usize>,
     made_at: Instant,
 }
 
@@ -46,7 +50,7 @@ impl PipeliningProducer {
     /// Writes until it is told to stop, and then until all its batches are acknowledged.
     pub async fn run(partition: Partition, history: Arc<History>, stop: watch::Receiver<bool>) {
         let mut client = Client::new("pipelining", partition.topic.name);
-        let next = BatchSpec {
+        let spec = BatchSpec {
             producer_id: producer_id(&mut client).await,
             producer_epoch: 0,
             base_sequence: 0,
@@ -57,7 +61,9 @@ impl PipeliningProducer {
             partition,
             history,
             stop,
-            next,
+            leader_epoch: 0,
+            spec,
+            acknowledged: 0,
             unanswered: VecDeque::new(),
             large_batches_left: if partition.topic == &LARGE {
                 MAX_LARGE_BATCHES
@@ -69,14 +75,13 @@ impl PipeliningProducer {
             let count = producer.unanswered.len();
             let history = &producer.history;
             history.note(format_args!("{count} batches for {partition} are unanswered: {error}"));
-            producer.client.forget_leaders();
-            sleep(Duration::from_millis(50 + random::below(100))).await;
+            sleep(Duration::from_millis(100 + random::below(200))).await;
         }
     }
 
     /// Sends the unanswered batches and then new ones to the leader, until one of them fails.
     async fn use_connection(&mut self) -> io::Result<()> {
-        let leader = self.client.leader(self.partition.index).await;
+        let leader = self.leader().await?;
         let mut connection = self.client.connect(leader).await?;
         let mut in_flight = VecDeque::new();
         loop {
@@ -102,35 +107,63 @@ impl PipeliningProducer {
             if in_flight.len() == self.unanswered.len() {
                 self.add_batch();
             }
-            let bytes = self.unanswered[in_flight.len()].bytes.clone();
-            let request = request(self.partition.topic, [(self.partition.index, bytes)]);
+            let request = request(
+                self.partition.topic,
+                [(self.partition.index, self.batch(in_flight.len()))],
+            );
             in_flight.push_back(connection.send(&request, 12, self.client.timeout).await?);
         }
+    }
+
+    /// Ignores outdated metadata, because a former leader would refuse batches that follow those of its successor.
+    async fn leader(&mut self) -> io::Result<i32> {
+        let topics = self.client.metadata().await?.topics;
+        let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
+        let found = partitions.find(|found| found.partition_index == self.partition.index);
+        let found = found.filter(|found| found.leader_id >= 0 && found.leader_epoch >= self.leader_epoch);
+        let found = found.ok_or_else(|| io::Error::other("no leader is known"))?;
+        self.leader_epoch = found.leader_epoch;
+        Ok(found.leader_id)
     }
 
     fn add_batch(&mut self) {
         let oldest = self.unanswered.front();
         let is_large = self.large_batches_left > 0 && oldest.is_some_and(|oldest| oldest.made_at.elapsed() > LONG_WAIT);
         self.large_batches_left -= usize::from(is_large);
-        let value = format!("pipelining/{}", self.next.base_sequence);
-        let size = is_large.then_some(LARGE_BATCH_BYTES);
         self.unanswered.push_back(Unanswered {
-            bytes: batch(self.next, std::slice::from_ref(&value), size),
-            value,
+            size: is_large.then_some(LARGE_BATCH_BYTES),
             made_at: Instant::now(),
         });
-        self.next.base_sequence += 1;
+    }
+
+    /// Builds the unanswered batch with this index.
+    fn batch(&self, index: usize) -> Bytes {
+        let spec = BatchSpec {
+            base_sequence: self.spec.base_sequence + index as i32,
+            ..self.spec
+        };
+        batch(spec, &[self.value(index)], self.unanswered[index].size)
+    }
+
+    fn value(&self, index: usize) -> String {
+        format!("pipelining/{}", self.acknowledged + index)
     }
 
     /// Takes the answer for the oldest batch.
     fn acknowledge(&mut self, response: &ProduceResponse) -> io::Result<()> {
         let answer = &response.responses[0].partition_responses[0];
+        if answer.error_code == OUT_OF_ORDER_SEQUENCE_NUMBER {
+            self.spec.producer_epoch += 1;
+            self.spec.base_sequence = 0;
+        }
         if answer.error_code != 0 {
             return Err(io::Error::other(format!("error {}", answer.error_code)));
         }
-        let written = self.unanswered.pop_front().expect("the batch that was sent");
         let history = &self.history;
-        history.acknowledged(self.partition, answer.base_offset, &written.value);
+        history.acknowledged(self.partition, answer.base_offset, &self.value(0));
+        self.unanswered.pop_front();
+        self.acknowledged += 1;
+        self.spec.base_sequence += 1;
         Ok(())
     }
 }

@@ -41,7 +41,7 @@ const RULES_OF_QUORUM: [&str; 8] = [
     "CheckDirectoryIds",
 ];
 /// The same for `Focus::Tier`.
-const RULES_OF_TIER: [&str; 3] = ["KeepUncopied", "RemoveUnfinishedCopies", "SnapshotAllBatches"];
+const RULES_OF_TIER: [&str; 2] = ["KeepUncopied", "RemoveUnfinishedCopies"];
 /// Rules that random faults violate too rarely, each with the scenario that shows the effect.
 const RULES_OF_SCENARIOS: &[(&str, &str)] = &[
     ("CheckBrokerEpochs", "isr-change-is-repeated"),

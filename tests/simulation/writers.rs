@@ -20,7 +20,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-const OUT_OF_ORDER_SEQUENCE_NUMBER: i16 = 45;
+pub const OUT_OF_ORDER_SEQUENCE_NUMBER: i16 = 45;
 const DUPLICATE_SEQUENCE_NUMBER: i16 = 46;
 
 /// Number of keys in compacted topics.
