@@ -221,7 +221,7 @@ impl LogDirs {
         copy.advance_high_watermark(log.high_watermark());
         copy.set_settings(log.settings());
         copy.inherit_check(log)?;
-        inherit_producers(log, copy);
+        inherit_producers(log, copy, now)?;
         // The copy gets its final name before the old folder loses it: a crash in between leaves both, never none.
         if !self.give_final_name(&moving.copy)? {
             return Ok(false);
@@ -282,14 +282,21 @@ impl HostedLog {
     }
 }
 
-/// The copy has not seen the producers whose batches were deleted, and would write their retries again.
-fn inherit_producers(log: &Log, copy: &Log) {
+/// The copy has not seen the batches that were deleted or compacted away, and would write their retries again.
+fn inherit_producers(log: &Log, copy: &Log, now: Timestamp) -> Result<(), Rejection> {
     let producers = log.writer().producers.clone();
     let mut writer = copy.writer();
+    let is_same = producers.to_snapshot() == writer.producers.to_snapshot();
     writer.producers = producers;
-    // The next snapshot must be written even if nothing is appended.
-    writer.last_snapshot -= 1;
     copy.publish_unstable(&writer);
+    if is_same {
+        return Ok(());
+    }
+    // A start after a kill uses the snapshot at the beginning of a segment. The copy's own one at this offset is wrong.
+    let end = copy.end_offset();
+    writer.last_snapshot -= 1;
+    let stored = copy.snapshot_producers(&mut writer, end);
+    copy.guarded_unless_full(stored.and_then(|()| copy.roll_at(&mut writer, end, now)))
 }
 
 /// Truncates the copy if the log was truncated meanwhile. That happens on a follower whose leader does not have these

@@ -1582,20 +1582,23 @@ fn a_held_transaction_takes_no_records_or_markers_but_later_transactions_do() {
 
 #[test]
 fn a_moved_log_recognizes_the_retry_of_a_deleted_batch() {
-    let broker = Broker::start();
-    broker.create(0);
     let log = |broker: &Broker| broker.dirs.get("t", 0).unwrap();
     let send = |broker: &Broker| {
         log(broker)
             .append(&produced(7, 0, 0), &AppendOptions::client(0), NOW)
             .unwrap()
     };
-    send(&broker);
-    broker.fill(0, 1);
-    log(&broker).delete_records(2).unwrap();
-    broker.move_without_flush();
-    assert!(send(&broker).duplicate);
-    assert!(send(&broker.restart(true).0).duplicate);
+    for (clean, remaining) in [(true, 0), (false, 0), (false, 3)] {
+        let broker = Broker::start();
+        broker.create(0);
+        send(&broker);
+        broker.fill(0, 1 + remaining);
+        log(&broker).delete_records(2).unwrap();
+        broker.copy_to_second_dir();
+        broker.finish_move();
+        assert!(send(&broker).duplicate);
+        assert!(send(&broker.restart(clean).0).duplicate, "{clean}, {remaining}");
+    }
 }
 
 #[test]
