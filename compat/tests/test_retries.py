@@ -20,14 +20,15 @@ pytestmark = pytest.mark.needs("kafka")
 # Each record is larger than `batch.size`, so it gets a batch and a request of its own.
 RECORDS = [f"0:{'x' * 20_000}:{number}" for number in range(6)]
 TOPIC = {"min.insync.replicas": 2, "internal.segment.bytes": 2 << 20}
+NOT_TIERED = {"remote.storage.enable": "false"}
 
 
 class Unanswered:
     """A partition on brokers 1 and 2. Broker 1 has appended batches that it has not answered, and has stopped."""
 
-    def __init__(self, cluster, driver, is_tiered):
+    def __init__(self, cluster, driver, configs):
         self.cluster = cluster
-        self.partition = cluster.partition(1, 2, configs=TOPIC | {"remote.storage.enable": str(is_tiered).lower()})
+        self.partition = cluster.partition(1, 2, configs=TOPIC | configs)
         self.producer = Client(driver, "producer")
         self.producer.do("connect", cluster.bootstrap, "default")
         self.producer.do("producer", "idempotent")
@@ -40,10 +41,13 @@ class Unanswered:
             wait_for_value(self.batches_on_leader, 2 if leader.kind == "kafka" else 6)
             follower.kill()
         # A search of the log's end for earlier batches would have to pass all these.
-        for _ in range(12):
-            leader.write(self.partition.topic, encode_batch([(None, bytes(1_000_000))]), acks=1)
+        self.write_filler()
         leader.wait_for_isr(self.partition.topic, [1])
         leader.stop()
+
+    def write_filler(self):
+        for _ in range(12):
+            self.cluster.node(1).write(self.partition.topic, encode_batch([(b"", bytes(1_000_000))]), acks=1)
 
     def start_brokers(self):
         """The follower is eligible, too. If it were elected, the unanswered batches would be cut off."""
@@ -51,6 +55,11 @@ class Unanswered:
         leader.start()
         wait_for_value(lambda: leader.leaders(self.partition.topic), [1])
         self.cluster.start()
+
+    def let_new_replica_lead(self):
+        self.partition.configure({"min.insync.replicas": 1})
+        self.partition.move(1)
+        self.partition.move(2)
 
     def batches_on_leader(self):
         [segment] = self.cluster.node(1).dir.glob(f"data*/{self.partition}/*.log")
@@ -73,7 +82,7 @@ def driver():
 @pytest.mark.parametrize("brokers", ["ottla ottla", slow("kafka kafka", id="reference")])
 def test_retries_are_recognized_after_the_leader_has_restarted_without_its_follower(brokers, driver, enter, tmp_path):
     cluster = enter(LocalTierCluster(brokers, "ottla", tmp_path))
-    unanswered = Unanswered(cluster, driver, is_tiered=False)
+    unanswered = Unanswered(cluster, driver, NOT_TIERED)
     unanswered.start_brokers()
     unanswered.assert_written_once()
 
@@ -81,20 +90,42 @@ def test_retries_are_recognized_after_the_leader_has_restarted_without_its_follo
 @pytest.mark.parametrize("leader", ["stopped", slow("killed"), "new"])
 def test_retries_are_recognized_if_their_batches_are_only_in_the_tier(leader, driver, enter, tmp_path):
     cluster = enter(LocalTierCluster("ottla ottla", "ottla", tmp_path))
-    unanswered = Unanswered(cluster, driver, is_tiered=True)
+    unanswered = Unanswered(cluster, driver, {})
     partition = unanswered.partition
     with driver.paused():
         unanswered.start_brokers()
         wait_until(lambda: partition.offset(EARLIEST_LOCAL) >= 6, "the batches are only in the tier")
         if leader == "new":
-            partition.configure({"min.insync.replicas": 1})
-            partition.move(1)
-            partition.move(2)
+            unanswered.let_new_replica_lead()
         else:
             with cluster.stopped(2, 1, sig=SIGKILL if leader == "killed" else SIGTERM):
                 pass
             partition.move(1, 2)
     unanswered.assert_written_once()
+
+
+@pytest.mark.parametrize("brokers", ["ottla ottla", slow("kafka kafka", id="reference")])
+def test_a_new_replica_recognizes_retries_whose_records_were_compacted_away(brokers, driver, enter, tmp_path):
+    cluster = LocalTierCluster(brokers, "ottla", tmp_path)
+    for broker in cluster.brokers:
+        broker.settings["log.cleaner.backoff.ms"] = 100
+    compacted = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0}
+    unanswered = Unanswered(enter(cluster), driver, NOT_TIERED | compacted)
+    topic = unanswered.partition.topic
+
+    def offsets():
+        return [message.offset() for message in cluster.messages(topic, 0) if message.key()]
+
+    with driver.paused():
+        unanswered.start_brokers()
+        cluster.wait_until_in_sync()
+        cluster.node(1).write(topic, encode_batch([(b"%d" % number, b"newer") for number in range(6)]))
+        unanswered.write_filler()
+        wait_until(lambda: len(offsets()) == 6, "only the newer values are left")
+        unanswered.let_new_replica_lead()
+    # Kafka has appended only the first of the five, so it writes the others now.
+    expected = "1 " if "kafka" in brokers else "1 2 3 4 5"
+    assert unanswered.producer.answer().startswith(expected)
 
 
 def test_kafka_continues_from_a_snapshot_with_several_batches_of_a_producer(enter):
