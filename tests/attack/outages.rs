@@ -166,6 +166,22 @@ fn a_broker_withdraws_while_the_deletion_of_a_topic_waits_for_a_stalled_disk() {
 }
 
 #[test]
+fn a_write_that_succeeds_beside_a_blocked_one_does_not_end_the_stall() {
+    let (cluster, faults) = cluster_with_two_topics(&[]);
+    for topic in ["third", "alone"] {
+        cluster.create_topic(topic, &[1]);
+        assert_eq!(write(&mut cluster.client(1), topic), 0);
+    }
+    assert!(cluster.dirs(1, "alone")[0].ends_with("more"));
+    faults.only_in("/stalled-0/");
+    let _blocked = block_append(&cluster, &faults, "stalled");
+    await_topic(&mut cluster.client(1), "stalled", |partition| partition.leader_id == 2);
+    assert_eq!(write(&mut cluster.client(1), "alone"), 0);
+    assert_eq!(cluster.client(2).delete_topic("stalled").unwrap(), 0);
+    expect_withdrawal_until_the_stall_ends(&cluster, &faults);
+}
+
+#[test]
 fn a_broker_withdraws_while_the_creation_of_a_log_waits_for_a_stalled_disk() {
     let (cluster, faults) = cluster_with_two_topics(&[]);
     cluster.create_topic("third", &[1, 2]);

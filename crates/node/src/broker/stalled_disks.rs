@@ -2,7 +2,8 @@
 //!
 //! A disk has stalled if clients wait for it, and no access at all ends for `ottla.log.dir.stall.timeout.ms`. Its
 //! replicas are then suspended (`replication/suspension.rs`), and reported as lost, which takes them out of the ISR.
-//! Afterwards their real log dir is reported, and they catch up. Clients of a partition without other replicas wait.
+//! Once all accesses that were waiting have ended, their real log dir is reported, and they catch up. Clients of a
+//! partition without other replicas wait.
 //!
 //! The disk may also hold up work that all partitions depend on, such as applying metadata. Then the whole broker
 //! withdraws: it has itself fenced, and closes the connections of its clients, whom it could only mislead.
@@ -64,7 +65,7 @@ impl StallMonitor {
             let count = suspended.len();
             warn!("Log dir {path} has stalled. Other brokers take over its {count} replicated partitions if they can.");
             let recovery = async {
-                while self.dir.activity.progress() == detector.progress {
+                while !self.dir.activity.has_recovered() {
                     sleep(STALL_INTERVAL).await;
                 }
             };
@@ -79,7 +80,7 @@ impl StallMonitor {
     }
 
     fn suspend(&self) -> Vec<Suspended> {
-        self.dir.activity.set_stalled(true);
+        self.dir.activity.begin_stall();
         let manager = &self.services.partitions.replica_manager;
         let image = self.services.metadata.image();
         let suspend = |partition: Arc<Partition>| {
@@ -158,7 +159,7 @@ impl StallMonitor {
     }
 
     async fn resume(&self, suspended: Vec<Suspended>) {
-        self.dir.activity.set_stalled(false);
+        self.dir.activity.end_stall();
         let manager = self.services.partitions.replica_manager.clone();
         let resume = move || suspended.iter().for_each(|replica| manager.resume(&replica.partition));
         // A panic is logged, and leaves the remaining partitions to the other brokers.
@@ -215,6 +216,23 @@ mod tests {
                 (0..checks).any(|_| detector.check(&activity))
             });
             assert_eq!(has_stalled, expected, "{access:?} for {checks} checks");
+        }
+    }
+
+    #[test]
+    fn a_stall_lasts_until_all_accesses_from_before_it_have_ended() {
+        let activity = Activity::default();
+        let mut blocked = activity.begin(Access::Write);
+        for _stall in 0..3 {
+            let quick = activity.begin(Access::Flush);
+            activity.begin_stall();
+            drop((quick, activity.begin(Access::Write)));
+            assert!(!activity.has_recovered());
+            // This one counts only for the next stall.
+            let later = activity.begin(Access::Write);
+            drop(std::mem::replace(&mut blocked, later));
+            assert!(activity.has_recovered());
+            activity.end_stall();
         }
     }
 }
