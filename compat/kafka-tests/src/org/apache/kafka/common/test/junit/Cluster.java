@@ -42,6 +42,8 @@ public class Cluster implements ClusterInstance {
     /** With ALONE, tests that request several controllers get one controller and one broker. */
     private static final boolean ALONE = System.getenv("ALONE") != null;
     private static final long TIMEOUT_MS = 30_000;
+    /** The default of reconnect.backoff.max.ms. */
+    private static final long MAX_BACKOFF_MS = 1_000;
     private static final int FIRST_CONTROLLER = 3000;
 
     private final ClusterConfig config;
@@ -242,6 +244,9 @@ public class Cluster implements ClusterInstance {
         try {
             nodes.get(broker).start();
             waitForReadyBrokers();
+            // Kafka's test kit opens the port early in a slow start, so tests expect that their clients can connect by now. While Java's share
+            // consumer still backs off, it fails an acknowledgement with UnknownServerException without sending it.
+            Thread.sleep(MAX_BACKOFF_MS);
         } catch (Exception error) {
             throw new IllegalStateException(error);
         }
