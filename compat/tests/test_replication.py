@@ -13,7 +13,6 @@ pytestmark = pytest.mark.needs("kafka")
 
 
 @pytest.mark.parametrize(("mix", "rounds"), [("ottla", 1), slow("under_kafka", 1), slow("under_ottla", 3)])
-@pytest.mark.flaky(reason="Java's consumer rarely throws this; cause unknown", only_rerun="Cannot set a new position")
 def test_dying_brokers_lose_no_record_and_no_commit(mix, rounds, enter, rng, scale):
     cluster = enter(Cluster(*MIXES[mix], SETTINGS | QUICK_FAILOVER))
     traffic = Traffic(cluster, enter, cluster.bootstrap, rng.randrange(1000))

@@ -88,6 +88,11 @@ public class Hammer {
                 // ends.
                 if (!String.valueOf(error.getMessage()).startsWith("Unexpected error from SyncGroup: The coordinator is loading"))
                     throw error;
+            } catch (IllegalStateException error) {
+                // With this protocol, the client's background thread can invalidate a position after a change of the leader while poll() is
+                // advancing it, on Kafka too. That poll has dropped its records, so the member ends.
+                if (!properties.containsKey("group.protocol") || !"Cannot set a new position without a valid current position".equals(error.getMessage()))
+                    throw error;
             } finally {
                 consumer.close(CloseOptions.timeout(Duration.ofSeconds(1)));
             }
