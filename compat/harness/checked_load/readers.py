@@ -42,6 +42,9 @@ class Member:
         # For each partition of this member: the group's commit when it was assigned, and the latest record since.
         self.committed_before = {}
         self.latest = {}
+        # The record that the latest poll has returned, and the places and offsets of records that may come once more.
+        self.newest = None
+        self.may_repeat = set()
 
     def __str__(self):
         return f"the group {self.group.protocol}"
@@ -56,13 +59,21 @@ class Member:
                     self._commit(consumer)
 
     def _assigned(self, _, partitions):
+        self._note_rebalance()
         for place in ((at.topic, at.partition) for at in partitions):
             self.committed_before[place] = self.group.committed[place]
             self.latest.pop(place, None)
 
     def _revoked(self, _, partitions):
+        self._note_rebalance()
         for at in partitions:
             self.latest.pop((at.topic, at.partition), None)
+
+    def _note_rebalance(self):
+        # librdkafka pauses even the partitions that a member keeps. If a poll is returning a record at that moment, the
+        # position does not include it yet, and it is fetched again. That happens on Kafka, too.
+        if self.newest is not None and self.group.protocol == "consumer":
+            self.may_repeat.add((place_of(self.newest), self.newest.offset()))
 
     def _read(self, consumer):
         end = time.monotonic() + COMMIT_SECONDS
@@ -76,13 +87,14 @@ class Member:
     def _check(self, record):
         place = place_of(record)
         if place in self.latest:
-            # On a busy machine, librdkafka has returned its latest offset again. A doubled record has a new offset.
-            step = 0 if record.offset() == self.latest[place].offset() else 1
-            assert_number(record, int(self.latest[place].key()) + step)
+            latest = self.latest[place]
+            is_repeated = record.offset() == latest.offset() and (place, latest.offset()) in self.may_repeat
+            assert_number(record, int(latest.key()) + (0 if is_repeated else 1))
         else:
             first, last = self.committed_before[place], self.group.read[place]
             assert first <= number_of(record) <= last, f"{describe(record)} is none of the records {first} to {last}"
-        self.latest[place] = record
+        self.may_repeat = {(other, offset) for other, offset in self.may_repeat if other != place}
+        self.latest[place] = self.newest = record
         if int(record.key()) == self.group.read[place]:
             self.group.read[place] += 1
 
