@@ -57,9 +57,9 @@ class Unanswered:
         self.cluster.start()
 
     def let_new_replica_lead(self):
-        self.partition.configure({"min.insync.replicas": 1})
-        self.partition.move(1)
-        self.partition.move(2)
+        self.cluster.add_broker(self.cluster.node(1).kind)
+        self.cluster.start()
+        self.partition.move(3, 1)
 
     def batches_on_leader(self):
         [segment] = self.cluster.node(1).dir.glob(f"data*/{self.partition}/*.log")
