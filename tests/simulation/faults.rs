@@ -194,7 +194,7 @@ impl Faults {
             }));
         }
         // This comes first, because other faults would nearly always get another leader elected.
-        if matches!(Focus::of_this_run(), Focus::Partitions | Focus::Tier) && !is_alone() && random::once_in(3) {
+        if matches!(Focus::of_this_run(), Focus::Partitions | Focus::Tier) && !is_alone() && random::once_in(2) {
             sleep(Duration::from_secs(2) + up_to(2_000)).await;
             this.restart_leader_alone().await;
         }

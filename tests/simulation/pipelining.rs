@@ -19,10 +19,10 @@ use tokio::time::{Instant, sleep};
 
 const MAX_IN_FLIGHT: usize = 5;
 /// Batches fill up while a real producer waits for an answer. Here they are large once it has waited this long.
-const LONG_WAIT: Duration = Duration::from_millis(100);
-const LARGE_BATCH_BYTES: usize = 3 << 20;
+const LONG_WAIT: Duration = Duration::from_millis(50);
+const LARGE_BATCH_BYTES: usize = 5 << 20;
 /// Large batches in one run. More would take most of its real time.
-const MAX_LARGE_BATCHES: usize = 12;
+const MAX_LARGE_BATCHES: usize = 8;
 
 /// The producer of one partition.
 pub struct PipeliningProducer {
@@ -88,7 +88,7 @@ impl PipeliningProducer {
             let has_more = in_flight.len() < self.unanswered.len() || !*self.stop.borrow();
             let may_send = has_more && in_flight.len() < MAX_IN_FLIGHT;
             // Short pauses make bursts, whose batches are in flight together even if nothing goes wrong.
-            let pause = Duration::from_millis(1 + random::below(if random::once_in(2) { 2 } else { 600 }));
+            let pause = Duration::from_millis(1 + random::below(if random::once_in(3) { 2 } else { 500 }));
             if let Some(&oldest) = in_flight.front() {
                 let wait = if may_send { pause } else { self.client.timeout };
                 match connection.receive(oldest, wait).await {
