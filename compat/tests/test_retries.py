@@ -37,8 +37,10 @@ class Unanswered:
         leader, follower = cluster.brokers
         with follower.paused():
             self.producer.start("send", self.partition.topic, *RECORDS[1:])
-            # Kafka reads a connection's next request only after it has answered the last one.
-            wait_for_value(self.batches_on_leader, 2 if leader.kind == "kafka" else 6)
+            # Kafka reads a connection's next request only after it has answered the last one. For a compacted topic, so
+            # does Ottla.
+            is_pipelined = leader.kind == "ottla" and "cleanup.policy" not in configs
+            wait_until(lambda: self.batches_on_leader() >= (6 if is_pipelined else 2), "the batches are appended")
             follower.kill()
         # A search of the log's end for earlier batches would have to pass all these.
         self.write_filler()
@@ -123,9 +125,7 @@ def test_a_new_replica_recognizes_retries_whose_records_were_compacted_away(brok
         unanswered.write_filler()
         wait_until(lambda: len(offsets()) == 6, "only the newer values are left")
         unanswered.let_new_replica_lead()
-    # Kafka has appended only the first of the five, so it writes the others now.
-    expected = "1 " if "kafka" in brokers else "1 2 3 4 5"
-    assert unanswered.producer.answer().startswith(expected)
+    assert unanswered.producer.answer().split()[0] == "1"
 
 
 def test_kafka_continues_from_a_snapshot_with_several_batches_of_a_producer(enter):

@@ -82,8 +82,8 @@ pub struct Appended {
     pub duplicate: bool,
     /// Whether the batch has a producer id and sequence numbers.
     pub is_numbered: bool,
-    /// Whether it is new, and continues an earlier batch of its producer.
-    pub has_predecessor: bool,
+    /// Whether it is new, continues an earlier batch of its producer, and is not in a compacted log.
+    pub allows_pipelining: bool,
     /// `flush.messages` is reached: the caller must call `Log::flush` before it acknowledges the batch.
     pub flush_due: bool,
 }
@@ -213,7 +213,7 @@ impl Log {
                     log_start: self.log_start(),
                     duplicate: true,
                     is_numbered: true,
-                    has_predecessor: false,
+                    allows_pipelining: false,
                     // The first attempt may still be waiting for its flush.
                     flush_due: self.is_flush_due(written.last_offset, settings),
                 });
@@ -221,7 +221,7 @@ impl Log {
             Some(Verdict::Fresh(change)) => Some(change),
             None => None,
         };
-        let has_predecessor = change.as_ref().is_some_and(Change::has_predecessor);
+        let allows_pipelining = !settings.batches.compacted && change.as_ref().is_some_and(Change::has_predecessor);
         // Only now, because the retry of a batch that is in the log must be acknowledged on a full disk, too.
         if options.origin == Origin::Client {
             self.check_room(SpaceUse::NewRecords)?;
@@ -237,7 +237,7 @@ impl Log {
             log_start: self.log_start(),
             duplicate: false,
             is_numbered: header.has_producer_id(),
-            has_predecessor,
+            allows_pipelining,
             flush_due: self.is_flush_due(header.last_offset(), settings),
         })
     }

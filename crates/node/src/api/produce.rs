@@ -342,9 +342,10 @@ struct Appender<'a> {
     to_flush: Vec<ToFlush>,
     to_commit: Vec<ToCommit>,
     /// Whether the connection handles its next request only after the response to this one, as in Kafka. Batches with
-    /// sequence numbers need that in two cases:
+    /// sequence numbers need that in three cases:
     ///
     /// - The producer may have no committed batch yet. If this one were cut off, the log would accept any that follows.
+    /// - The topic is compacted. That keeps only a producer's last batch, so a new replica would not know the others.
     /// - The next leader may be Kafka's, which remembers only five batches. It could accept later ones, forget the
     ///   unanswered ones, and refuse their retries forever.
     holds_connection: bool,
@@ -508,7 +509,7 @@ impl Appender<'_> {
         if let (ALL, Some(uncommitted)) = (self.acks, uncommitted) {
             let partition = partition.clone();
             let foreign = &self.partitions.replica_manager.brokers.foreign_followers;
-            self.holds_connection |= appended.is_numbered && (!appended.has_predecessor || foreign.exist());
+            self.holds_connection |= appended.is_numbered && (!appended.allows_pipelining || foreign.exist());
             self.to_commit.push(ToCommit {
                 partition,
                 uncommitted,

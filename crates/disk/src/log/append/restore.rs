@@ -59,7 +59,7 @@ impl Log {
             log_start: self.log_start(),
             duplicate,
             is_numbered: false,
-            has_predecessor: false,
+            allows_pipelining: false,
             flush_due: self.is_flush_due(offsets.end - 1, &settings),
         })
     }

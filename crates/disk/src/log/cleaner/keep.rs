@@ -8,20 +8,18 @@ use ottla_records::seen::Seen;
 use ottla_types::{Offset, ProducerEpoch, ProducerId, Timestamp};
 use std::collections::HashMap;
 
-/// The last batches that a producer has written.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LastBatches {
+/// The last batch that a producer has written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LastBatch {
     /// Last offset of its last committed data batch. `None` if it has none since its last transaction marker.
     pub data_offset: Option<Offset>,
     pub epoch: ProducerEpoch,
-    /// Last offsets of the batches whose retries a new replica must recognize.
-    pub unanswered: Vec<Offset>,
 }
 
 /// What one round of compaction knows, to decide about each record.
 pub struct Round<'a> {
     pub map: &'a OffsetMap,
-    pub producers: &'a HashMap<ProducerId, LastBatches>,
+    pub producers: &'a HashMap<ProducerId, LastBatch>,
     /// The first offset in the map. The records before it were mapped by earlier rounds.
     pub first_dirty: Offset,
     /// The batch before it stays, so that consumers reach that offset.
@@ -90,13 +88,12 @@ impl Round<'_> {
     }
 
     /// Whether this batch must stay because it holds the producer's last sequence number or, if there is none, its last
-    /// epoch. So must one that the producer may still retry. That excludes transactions, which are over by now.
+    /// epoch.
     fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
         let known = self.producers.get(&header.producer_id);
         let last = known.filter(|_| header.has_producer_id());
         last.is_some_and(|last| match last.data_offset {
-            Some(offset) if header.is_transactional() => header.last_offset() == offset,
-            Some(offset) => header.last_offset() == offset || last.unanswered.contains(&header.last_offset()),
+            Some(offset) => header.last_offset() == offset,
             None => header.is_control() && header.producer_epoch == last.epoch,
         })
     }
@@ -179,14 +176,7 @@ mod tests {
 
     #[test]
     fn compaction_keeps_an_empty_batch_for_its_producer_state_or_its_last_offset() {
-        let last = |data_offset, epoch| {
-            let batches = LastBatches {
-                data_offset,
-                epoch,
-                unanswered: Vec::new(),
-            };
-            HashMap::from([(7, batches)])
-        };
+        let last = |data_offset, epoch| HashMap::from([(7, LastBatch { data_offset, epoch })]);
         for (case, producers, control, high_watermark, stays) in [
             ("a producer nobody knows", HashMap::new(), false, 500, false),
             ("its last batch", last(Some(12), 3), false, 500, true),

@@ -20,7 +20,7 @@ pub use selection::{Cleanable, Dirty};
 pub use state::CleanerState;
 
 use crate::log::cleaner::choice::{Sizes, groups};
-use crate::log::cleaner::keep::{LastBatches, Round};
+use crate::log::cleaner::keep::{LastBatch, Round};
 use crate::log::cleaner::offset_map::OffsetMap;
 use crate::log::cleaner::transactions::Transactions;
 use crate::log::dirs::space::SpaceUse;
@@ -36,7 +36,6 @@ use ottla_records::header::BatchHeader;
 use ottla_records::retain;
 use ottla_records::retain::Left;
 use ottla_records::validate::Rejection;
-use ottla_system::locks::atomic::Ordering;
 use ottla_types::{Offset, ProducerId, Timestamp};
 use std::collections::HashMap;
 use std::io;
@@ -454,25 +453,17 @@ fn write_batch(
 
 impl Log {
     /// The last committed batch of each remembered producer. Compaction keeps it, so that the producer state can be rebuilt from
-    /// the log, also after a truncation. Several batches of a producer can wait for followers together, so with
-    /// followers it keeps the headers of all remembered ones. Without any, the result is the same as in Kafka.
-    fn last_of_producers(&self) -> HashMap<ProducerId, LastBatches> {
+    /// the log, also after a truncation.
+    fn last_of_producers(&self) -> HashMap<ProducerId, LastBatch> {
         let writer = self.writer();
-        let has_followers = self.is_replicated.load(Ordering::Relaxed);
         let last = |(id, producer): (ProducerId, &crate::log::producers::Producer)| {
             let committed = producer
                 .batches
                 .iter()
                 .rfind(|batch| batch.last_offset < self.high_watermark());
-            let last = LastBatches {
+            let last = LastBatch {
                 data_offset: committed.map(|batch| batch.last_offset),
                 epoch: producer.epoch,
-                unanswered: producer
-                    .batches
-                    .iter()
-                    .filter(|_| has_followers)
-                    .map(|batch| batch.last_offset)
-                    .collect(),
             };
             (id, last)
         };

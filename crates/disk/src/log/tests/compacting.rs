@@ -1,7 +1,6 @@
 //! Compaction of real files: which records are kept, and what must not be disturbed by it.
 
 use crate::log::cleaner::DirtyRange;
-use crate::log::tests::producing::recognized;
 use crate::log::tests::world::{Known, NOW, World, marker, produced};
 use crate::log::{AppendOptions, CleanError, CleanReport, CleanerLimits, CleanerThrottle, LogSettings, Missed};
 use bytes::Bytes;
@@ -607,22 +606,6 @@ fn with_outdated_snapshots() -> World {
         world.now += 2 * world.settings.delete_retention_ms;
     }
     world
-}
-
-#[test]
-fn a_new_replica_of_a_compacted_log_recognizes_the_retries_of_superseded_batches() {
-    let (leader, replica) = (compacted(), compacted());
-    leader.log.set_replicated(true);
-    for sequence in 0..7 {
-        leader.append(&produced(5, 0, sequence)).unwrap();
-    }
-    leader.put("key", Some("newer"));
-    leader.roll_and_clean();
-    assert_eq!(leader.records().len(), 1);
-    for batch in leader.all_batches() {
-        replica.log.append_as_follower(&batch, 0, NOW).unwrap();
-    }
-    assert_eq!(recognized(&replica, 0..7), [2, 3, 4, 5, 6]);
 }
 
 #[test]
