@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.background, pytest.mark.needs("valgrind")]
 
 EXPECTED = ROOT / "bench/hot-path/expected"
 # Only the measured crates are optimized, so that the dependencies of debug builds are reused. The checks of lock order
-# and invariants are left out, as in a release. They would take most instructions, and vary with unrelated changes.
+# and of lists are left out, as in a release. They would take most instructions, and vary with unrelated changes.
 OPTIMIZED = ["bytes", "compact_str", "hot-path"]
 OPTIMIZED += [f"ottla-{crate}" for crate in ("disk", "messages", "records", "system", "types")]
 PROFILE = [f"{crate}.opt-level=3" for crate in OPTIMIZED]
