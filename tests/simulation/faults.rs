@@ -163,6 +163,8 @@ pub struct Faults {
     /// Whether no broker may lose its unflushed records. A change of `min.insync.replicas` clears the eligible replicas,
     /// so that nothing waits for an absent one that has them (row C1).
     pub keeps_records: bool,
+    /// Whether the faults may begin with a restart of the leader that a pipelining producer writes to.
+    pub may_restart_leader_alone: bool,
     /// Whether voters change by new disks, or by removals.
     pub replaces_disks_of_voters: bool,
     /// Held during a change of the voters.
@@ -194,7 +196,7 @@ impl Faults {
             }));
         }
         // This comes first, because other faults would nearly always get another leader elected.
-        if matches!(Focus::of_this_run(), Focus::Partitions | Focus::Tier) && !is_alone() && random::once_in(2) {
+        if this.may_restart_leader_alone && random::once_in(2) {
             sleep(Duration::from_secs(2) + up_to(2_000)).await;
             this.restart_leader_alone().await;
         }

@@ -302,6 +302,7 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, scenario: Option<&Sc
         quorum,
         keeps_records: switches_min_isr(seed),
         weak: brokers()[random::below(brokers().len() as u64) as usize],
+        may_restart_leader_alone: Focus::of_this_run().has_optional_clients() && !is_alone(),
         replaces_disks_of_voters: random::once_in(2),
         changing_voters: tokio::sync::Mutex::default(),
     };

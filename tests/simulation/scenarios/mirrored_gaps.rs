@@ -118,6 +118,7 @@ async fn cause_faults(stage: &Stage) {
         quorum: Arc::new(QuorumChecks::new(history.clone())),
         weak,
         keeps_records: false,
+        may_restart_leader_alone: false,
         replaces_disks_of_voters: false,
         changing_voters: tokio::sync::Mutex::default(),
     };
