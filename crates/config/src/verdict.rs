@@ -146,7 +146,8 @@ impl Verdict {
 pub fn shown<'a>(name: &'a str, given: &Properties) -> &'a str {
     let consists_of = |signs: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || signs.contains(c));
     let is_base64 = name.len() >= 20 && consists_of("+/");
-    let is_suspect = is_base64 || !consists_of("._-") || has_unfinished_login(given);
+    let mut logins = given.iter().filter(|(name, _)| name.ends_with("sasl.jaas.config"));
+    let is_suspect = is_base64 || logins.any(|(_, text)| !consists_of("._-") || is_unfinished(text));
     if is_suspect && Verdict::of(name, given) == Verdict::Unknown(None) {
         "(a line that looks like a secret)"
     } else {
@@ -155,9 +156,8 @@ pub fn shown<'a>(name: &'a str, given: &Properties) -> &'a str {
 }
 
 /// Whether a JAAS text lacks its end, so that the rest may be in the following lines.
-fn has_unfinished_login(given: &Properties) -> bool {
-    let mut logins = given.iter().filter(|(name, _)| name.ends_with("sasl.jaas.config"));
-    logins.any(|(_, text)| !text.trim_end().ends_with(';') || text.matches('"').count() % 2 == 1)
+fn is_unfinished(login: &str) -> bool {
+    !login.trim_end().ends_with(';') || login.matches('"').count() % 2 == 1
 }
 
 impl BrokerConfig {
