@@ -2,11 +2,13 @@
 
 import collections
 import re
+import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 
-from harness import KAFKA, Cluster, wait_for_value, wait_until
+from harness import KAFKA, Cluster, ottla, run, wait_for_value, wait_until
 from harness.batches import COMPRESSION, decode_batches
 from harness.keystores import PASSWORD, KeyStores
 from harness.offsets import EARLIEST, all_offsets, offsets
@@ -120,7 +122,9 @@ def test_records_and_a_group_move_over_while_the_mirror_and_leaders_are_killed(s
     load.wait_for_progress()
     load.stop()
     group.read_at_source(50)
-    mirror.do("verify")
+    # A difference in what is copied would be reported instead.
+    with pytest.raises(RuntimeError, match="are not copied yet"):
+        mirror.do("verify")
     mirror.do("promote")
 
     target.wait_until_in_sync()
@@ -144,6 +148,45 @@ def test_records_and_a_group_move_over_while_the_mirror_and_leaders_are_killed(s
     for topic in TOPICS:
         end = all_offsets(target, topic)[0]
         assert write(target, topic).offset() == end
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["kafka", "ottla"])
+def test_a_topic_at_its_retention_limit_is_copied_while_producers_write(kind, enter):
+    retention = {"log.retention.check.interval.ms": 200, "log.initial.task.delay.ms": 100}
+    source, target = enter(source_cluster(kind, 1, retention)), enter(Cluster(3, settings=SETTINGS | REPLICATED))
+    source.create_topic("full", "--partitions 24 --config retention.bytes=400000 --config internal.segment.bytes=50000")
+    producer, is_stopped = Producer(source.client_config()), threading.Event()
+
+    def write_round():
+        for partition in range(24):
+            producer.produce("full", bytes(4000), partition=partition)
+        assert producer.flush(60) == 0
+
+    def keep_writing():
+        while not is_stopped.wait(0.2):  # Sets the rate: a fifth of the mirror's.
+            write_round()
+
+    wait_until(lambda: write_round() or all(all_offsets(source, "full", EARLIEST).values()), "it is full", interval=0)
+    writing = enter(ThreadPoolExecutor()).submit(keep_writing)
+    try:
+        mirror = enter(Mirror(source, target)).start("--max-rate 2400KB")
+        # A pause makes sure that retention overtakes the copy.
+        wait_until(lambda: any(offsets(target, "full").values()), "the copy has begun", interval=0)
+        mirror.kill()
+        copied = max(all_offsets(target, "full").values())
+        wait_until(lambda: min(all_offsets(source, "full", EARLIEST).values()) > copied, "the copy is overtaken")
+        mirror.start("--max-rate 2400KB").wait_for_copy("full")
+        assert "begins later" in mirror.current_log()
+        wait_until(lambda: run(ottla(), "mirror status", *mirror.options, check=False).returncode == 0, "it keeps up")
+    finally:
+        is_stopped.set()
+    writing.result()
+    mirror.do("promote")
+    assert all_offsets(target, "full") == all_offsets(source, "full")
+    copies, originals = (read_with_librdkafka(cluster, "full") for cluster in (target, source))
+    starts = all_offsets(target, "full", EARLIEST)
+    assert {record[:3] for record in copies} >= {r[:3] for r in originals if r.offset >= starts[r.partition]}
 
 
 def start_load_with_history(source, enter, rng):

@@ -7,6 +7,8 @@ use crate::support::log::{FIRST_TIMESTAMP, batch, read_all, read_committed, reco
 use crate::support::transactional::Producer;
 use crate::support::users::AUTHORIZER;
 use crate::support::{Broker, Start, TestFolder, tool};
+use ottla_messages::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource, AlterableConfig};
+use ottla_messages::alter_configs_response::AlterConfigsResponse;
 use ottla_records::compress::Compression;
 use ottla_records::{BatchBuilder, BatchSpec};
 use ottla_types::ErrorCode;
@@ -16,7 +18,13 @@ use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Child;
 
+const SOURCE: &str = "ottla.mirror.source";
 const FOREVER: (&str, &str) = ("retention.ms", "-1");
+const SECURED: [(&str, &str); 3] = [
+    ("authorizer.class.name", AUTHORIZER),
+    ("allow.everyone.if.no.acl.found", "true"),
+    ("super.users", "User:admin"),
+];
 /// Each batch gets its own segment, and is compacted at once.
 const COMPACTED: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
@@ -106,8 +114,11 @@ fn only_its_mirror_writes_a_topic_until_the_promotion_and_never_after_it() {
 
     forgotten.suspend();
     old.write("t", "last");
-    ends_with(&old, &new, "status", 0, "The total lag is 1.");
+    ends_with(&old, &new, "status", 1, "The total lag is 1.");
+    ends_with(&old, &new, "verify", 1, "1 offset(s) are not copied yet");
     ends_with(&old, &new, "promote", 0, "Promoted t.");
+    ends_with(&old, &new, "promote", 0, "nothing to promote");
+    ends_with(&old, &new, "status", 0, "t: It was promoted");
     old.write("t", "too late");
     kill_process(Pid::from_child(&forgotten.child), Signal::CONT).unwrap();
     assert!(forgotten.child.wait().unwrap().success());
@@ -117,7 +128,140 @@ fn only_its_mirror_writes_a_topic_until_the_promotion_and_never_after_it() {
         ["first", "last", "new"]
     );
     ends_with(&old, &new, "run", 0, "nothing more to copy");
-    ends_with(&old, &new, "promote", 0, "nothing to promote");
+    for command in ["status", "verify", "promote"] {
+        ends_with(&old, &new, command, 1, "t is promoted, but lacks the last 1 offset(s)");
+    }
+    for command in ["status", "verify", "promote", "promote --force"] {
+        let ran = tool::run(&command_line(
+            old.broker.port,
+            new.broker.port,
+            &format!("{command} --topics typo"),
+        ));
+        assert_eq!(ran.code, Some(1), "{command}: {ran:?}");
+    }
+}
+
+#[test]
+fn a_tool_that_manages_configs_neither_ends_a_mirror_nor_brings_it_back() {
+    let (mut old, mut new) = (Node::start(&[]), Node::start(&[]));
+    old.create("t", &[FOREVER]);
+    old.write("t", "first");
+    let mirror = Mirror::start(&old, new.broker.port, "");
+    until_same(&mut old, &mut new, "t", 0);
+    drop(mirror);
+    old.write("t", "second");
+    let source = new.config("t", SOURCE).unwrap();
+
+    assert_eq!(new.replace_configs("t", &[("flush.ms", "5")]), 0);
+    eventually(|| new.config("t", "flush.ms").filter(|value| value == "5"));
+    assert_eq!(new.config("t", SOURCE).as_ref(), Some(&source));
+    for change in [
+        format!("--delete-config {SOURCE}"),
+        format!("--add-config {SOURCE}=other"),
+    ] {
+        let port = new.broker.port;
+        let ran = tool::run(&format!(
+            "configs --alter --topic t {change} --bootstrap-server 127.0.0.1:{port}"
+        ));
+        assert!(
+            ran.code == Some(1) && ran.errors.contains("until `ottla mirror promote`"),
+            "{ran:?}"
+        );
+    }
+    ends_with(&old, &new, "promote", 0, "Promoted t.");
+
+    assert_eq!(
+        new.replace_configs("t", &[(SOURCE, &source)]),
+        ErrorCode::InvalidConfig.code()
+    );
+    assert_eq!(new.replace_configs("t", &[FOREVER]), 0);
+    new.write("t", "new");
+    assert_eq!(
+        read_committed(&mut new.client, "t", 0).unwrap(),
+        ["first", "second", "new"]
+    );
+    ends_with(&old, &new, "status", 0, "t: It was promoted");
+}
+
+#[test]
+fn a_forced_promotion_takes_only_the_mirrors_of_the_source_that_it_names() {
+    let mut new = Node::start(&[]);
+    let [gone, other] = ["a", "b"].map(|topic| {
+        let mut old = Node::start(&[]);
+        old.create(topic, &[FOREVER]);
+        old.write(topic, "first");
+        let _mirror = Mirror::start(&old, new.broker.port, "");
+        until_same(&mut old, &mut new, topic, 0);
+        old
+    });
+    let gone_port = gone.broker.port;
+    gone.broker.kill();
+    for (port, code, text) in [
+        (1, 1, "a comes from"),
+        (gone_port, 0, "Promoted a."),
+        (gone_port, 0, "nothing to promote"),
+    ] {
+        let ran = tool::run(&command_line(port, new.broker.port, "promote --force"));
+        assert!(
+            ran.code == Some(code) && (ran.output.contains(text) || ran.errors.contains(text)),
+            "{ran:?}"
+        );
+    }
+    ends_with(&other, &new, "verify", 0, "All 1 partition(s) are equal");
+}
+
+#[test]
+fn a_first_copy_that_retention_overtakes_begins_later_even_after_a_restart() {
+    let (mut old, mut cluster) = (Node::start(&[]), Cluster::start(&[]));
+    let port = cluster.broker(1).port;
+    let leader = |cluster: &Cluster, node| {
+        let metadata = cluster.client(node).metadata().ok()?;
+        Some(metadata.topics.first()?.partitions.first()?.leader_id).filter(|id| *id > 0)
+    };
+    let copied = |cluster: &Cluster| {
+        let read = read_all(&mut cluster.client(leader(cluster, 1)?), "t", 0).ok()?;
+        Some(read.start..read.end)
+    };
+    let run = |old: &Node, line| tool::run(&command_line(old.broker.port, port, line));
+    old.create("t", &[FOREVER]);
+    // The copy gets the beginning of this transaction, and never its end.
+    let mut producer = Producer::begin(&mut old.client, "p");
+    assert_eq!(producer.send(&mut old.client, 12, "t", 0), (0, 0));
+    let large = || batch("k", 1, 100_000, BatchSpec::default());
+    (0..3).for_each(|_| drop(old.client.produce("t", 0, large()).unwrap()));
+    assert_eq!(producer.end(&mut old.client, 5, true), 0);
+    eventually(|| (old.client.stable_offset("t", 0).unwrap() == 5).then_some(()));
+    old.write("t", "kept");
+    let slow = Mirror::start(&old, port, "--max-rate 1 --replication-factor 3");
+    eventually(|| copied(&cluster).filter(|offsets| *offsets == (0..1)));
+    drop(slow);
+
+    old.delete_before("t", 5);
+    let status = run(&old, "status");
+    assert!(
+        status.code == Some(1) && !status.output.contains("delete it"),
+        "{status:?}"
+    );
+    let mirror = Mirror::start(&old, port, "");
+    mirror.until_printed("t-0 begins later, at offset 5: the source has deleted the offsets 1-4");
+    eventually(|| copied(&cluster).filter(|offsets| *offsets == (5..6)));
+    assert_eq!(run(&old, "verify").code, Some(0));
+    drop(mirror);
+
+    // Now the first copy is over.
+    ["missed", "last"].iter().for_each(|key| old.write("t", key));
+    old.delete_before("t", 7);
+    Mirror::start(&old, port, "").until_printed("t-0 has stopped: The source has deleted the offsets 6-6");
+    let first = eventually(|| leader(&cluster, 1));
+    cluster.take(first).kill();
+    let second = eventually(|| leader(&cluster, first % 3 + 1).filter(|id| *id != first));
+    eventually(|| {
+        cluster
+            .client(second)
+            .stable_offset("t", 0)
+            .ok()
+            .filter(|stable| *stable == 6)
+    });
 }
 
 #[test]
@@ -261,7 +405,14 @@ fn a_topic_that_the_target_has_created_itself_is_a_problem_unless_it_is_left_out
         old.create(topic, &[FOREVER]);
         old.write(topic, "first");
     }
-    new.create("early", &[]);
+    // As a tool would create it from the source's configs, with all that a mirror sets.
+    let keys = "cleanup.policy compression.type delete.retention.ms max.compaction.lag.ms max.message.bytes \
+                message.timestamp.type min.compaction.lag.ms retention.bytes retention.ms";
+    let configs = Vec::from_iter(keys.split(' ').map(|key| (key, old.config("early", key).unwrap())));
+    new.create(
+        "early",
+        &Vec::from_iter(configs.iter().map(|(key, value)| (*key, value.as_str()))),
+    );
     for command in ["check", "status", "verify", "promote"] {
         ends_with(&old, &new, command, 1, "has its own topic of this name");
     }
@@ -334,12 +485,7 @@ fn gaps_reach_all_replicas_and_survive_a_change_of_the_leader() {
 #[test]
 fn a_mirror_needs_only_to_read_the_source_and_copies_acls_on_request() {
     let [read, write, describe, cluster_action, describe_configs] = [3, 4, 8, 9, 10];
-    let secured = [
-        ("authorizer.class.name", AUTHORIZER),
-        ("allow.everyone.if.no.acl.found", "true"),
-        ("super.users", "User:admin"),
-    ];
-    let (mut old, mut new) = (Node::start(&secured), Node::start(&secured));
+    let (mut old, mut new) = (Node::start(&SECURED), Node::start(&SECURED));
     old.create("t", &[FOREVER]);
     old.write("t", "first");
     for (operation, code, text) in [
@@ -375,6 +521,39 @@ fn a_mirror_needs_only_to_read_the_source_and_copies_acls_on_request() {
 }
 
 #[test]
+fn the_lock_of_a_cut_over_is_not_copied_and_hidden_groups_are_a_problem() {
+    let [write, describe] = [4, 8];
+    let (mut old, new) = (Node::start(&SECURED), Node::start(&SECURED));
+    old.create("t", &[FOREVER]);
+    old.client.allow("shop", write, (2, "orders"));
+    let mirror = Mirror::start(&old, new.broker.port, "--acls");
+    mirror.until_printed("Copied 1 ACL(s).");
+    eventually(|| new.ask("acls --list").contains("User:shop").then_some(()));
+
+    old.ask("acls --add --deny-principal User:* --operation Write --topic orders");
+    mirror.until_printed("The ACL that denies User:* to write orders is not copied");
+    drop(mirror);
+    // A new user gets its exceptions with its rights.
+    old.ask("acls --add --allow-principal User:guest --operation Write --topic logs --resource-pattern-type prefixed");
+    old.ask("acls --add --deny-principal User:guest --operation Write --topic logs-audit");
+    ends_with(
+        &old,
+        &new,
+        "promote --acls",
+        0,
+        "denies User:guest to write logs-audit is copied",
+    );
+    eventually(|| new.ask("acls --list --topic logs-audit").contains("DENY").then_some(()));
+    assert!(!new.ask("acls --list --topic orders").contains("DENY"));
+
+    old.client.allow("other", describe, (3, "*"));
+    for command in ["check", "status"] {
+        ends_with(&old, &new, command, 1, "lacks the permission Describe on them");
+    }
+    ends_with(&old, &new, "status --groups=", 0, "It was promoted");
+}
+
+#[test]
 fn the_rate_limit_holds_a_copy_back() {
     let (mut old, mut new) = (Node::start(&[]), Node::start(&[]));
     old.create("t", &[FOREVER]);
@@ -386,7 +565,7 @@ fn the_rate_limit_holds_a_copy_back() {
     // The second batch is due after more than a day.
     let mirror = Mirror::start(&old, new.broker.port, "--max-rate 1");
     mirror.until_printed("19 offsets left");
-    ends_with(&old, &new, "status", 0, "The total lag is 19.");
+    ends_with(&old, &new, "status", 1, "The total lag is 19.");
     drop(mirror);
     let _mirror = Mirror::start(&old, new.broker.port, "--memory 1KB");
     until_same(&mut old, &mut new, "t", 0);
@@ -441,6 +620,24 @@ impl Node {
 
     fn config(&mut self, topic: &str, key: &str) -> Option<String> {
         self.client.topic_config(topic, key).unwrap()
+    }
+
+    /// With the old AlterConfigs. Returns the error code.
+    fn replace_configs(&mut self, topic: &str, configs: &[(&str, &str)]) -> i16 {
+        let configs = configs.iter().map(|&(name, value)| AlterableConfig {
+            name: name.into(),
+            value: Some(value.into()),
+        });
+        let request = AlterConfigsRequest {
+            resources: vec![AlterConfigsResource {
+                resource_type: 2,
+                resource_name: topic.into(),
+                configs: configs.collect(),
+            }],
+            validate_only: false,
+        };
+        let response: AlterConfigsResponse = self.client.call(2, &request).unwrap();
+        response.responses[0].error_code
     }
 
     fn ask(&self, line: &str) -> String {

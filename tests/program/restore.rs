@@ -161,6 +161,8 @@ fn holes_and_damage_are_errors_with_a_way_to_go_on() {
     std::fs::write(&logs[3], damaged).unwrap();
     tier.restore(&broker, "", 1, "lacks the offsets 2-3 of t-0");
     tier.restore(&broker, "--offsets 0:4-", 1, "corrupt batch at offset 6");
+    let early = client.produce("t", 0, plain(0, 10)).unwrap().error_message;
+    assert!(early.unwrap().contains("until `ottla restore` has finished"));
     tier.restore(&broker, "--offsets 0:4-5", 0, DONE);
     tier.restore(&broker, "--offsets 0:-1", 1, "other records");
     tier.restore(
@@ -232,7 +234,8 @@ fn the_source_must_be_clear_and_the_target_safe() {
 #[test]
 fn the_leader_accepts_only_batches_that_continue_its_log() {
     let (folder, broker, mut client) = single(&[]);
-    assert_eq!(client.create_topic("t", 1, &[("retention.ms", "-1")]).unwrap(), 0);
+    let configs = [("retention.ms", "-1"), ("ottla.mirror.source", "restore")];
+    assert_eq!(client.create_topic("t", 1, &configs).unwrap(), 0);
     client.await_leaders().unwrap();
     for (case, batches, expected) in [
         ("negative", vec![plain(-2, 10)], ErrorCode::InvalidRecord),
@@ -251,6 +254,7 @@ fn the_leader_accepts_only_batches_that_continue_its_log() {
     ] {
         let mut request = produce_request(-1, "t", 0, batches.concat().into());
         request.ottla_is_restore = true;
+        request.ottla_mirror_sources = vec!["restore".into()];
         let answer: ProduceResponse = client.call(12, &request).unwrap();
         assert_eq!(
             answer.responses[0].partition_responses[0].error_code,
@@ -265,8 +269,23 @@ fn the_leader_accepts_only_batches_that_continue_its_log() {
 }
 
 #[test]
-fn a_restore_needs_cluster_action_and_write() {
-    let [read, write, create, alter, cluster_action] = [3, 4, 5, 7, 9];
+fn an_ordinary_topic_takes_no_batches_with_their_own_offsets() {
+    let (_folder, _broker, mut client) = single(&[]);
+    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
+    client.await_leaders().unwrap();
+    for sources in [vec![], vec!["restore".into()]] {
+        let mut request = produce_request(-1, "t", 0, plain(1 << 31, 10));
+        (request.ottla_is_restore, request.ottla_mirror_sources) = (true, sources);
+        let answer: ProduceResponse = client.call(12, &request).unwrap();
+        let code = answer.responses[0].partition_responses[0].error_code;
+        assert_eq!(code, ErrorCode::PolicyViolation.code());
+    }
+    assert_eq!(client.produce("t", 0, plain(0, 10)).unwrap().base_offset, 0);
+}
+
+#[test]
+fn a_restore_needs_cluster_action_write_and_alter_configs() {
+    let [read, write, create, alter, cluster_action, alter_configs] = [3, 4, 5, 7, 9, 11];
     let (topic, cluster) = ((2, "t"), (4, "kafka-cluster"));
     let (_folder, broker, mut client) = single(&[
         ("authorizer.class.name", AUTHORIZER),
@@ -279,7 +298,8 @@ fn a_restore_needs_cluster_action_and_write() {
     for (operation, resource, code, text) in [
         (alter, cluster, 1, "permission ClusterAction"),
         (cluster_action, cluster, 1, "permission Write"),
-        (write, topic, 0, DONE),
+        (write, topic, 1, "permission AlterConfigs"),
+        (alter_configs, topic, 0, DONE),
     ] {
         client.allow("ANONYMOUS", operation, resource);
         tier.restore(&broker, "", code, text);

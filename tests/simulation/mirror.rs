@@ -170,6 +170,13 @@ impl SourceLog {
         self.start = near.min(self.acknowledged).max(self.start);
     }
 
+    /// Retention overtakes the copy, which then has to begin later.
+    fn overtake(&mut self) {
+        self.grow();
+        self.start = self.end;
+        self.grow();
+    }
+
     /// Compares what a `read_committed` consumer gets from the complete copy. Returns how many records are compacted.
     pub fn judge(&self, partition: Partition, copy: &BTreeMap<i64, String>, history: &History) -> usize {
         let records = || self.records.range(self.start..);
@@ -213,6 +220,14 @@ impl Mirrored {
             sleep(Duration::from_millis(50 + random::below(400))).await;
             let mut by_leader = BTreeMap::<_, Vec<_>>::new();
             for index in 0..self.topic.partitions {
+                // The target skips offsets only if it is empty.
+                let start = self.source(index).start;
+                if let Some(&end) = ends.get(&index).filter(|end| **end < start) {
+                    ends.remove(&index);
+                    if end == 0 || self.delete_before(&mut client, index, end, history).await {
+                        ends.insert(index, start);
+                    }
+                }
                 let leader = client.leader(index).await;
                 let mut source = self.source(index);
                 let end = ends.get(&index).copied();
@@ -237,6 +252,8 @@ impl Mirrored {
             if random::once_in(15) && self.source(1).is_growing {
                 self.source(1).trim();
                 self.follow_start(&mut client, 1, history).await;
+            } else if random::once_in(40) && self.source(1).is_growing {
+                self.source(1).overtake();
             }
         }
     }
@@ -276,12 +293,16 @@ impl Mirrored {
         if end > source.start {
             source.acknowledged = source.acknowledged.max(end);
         }
-        Some(end.max(source.start))
+        Some(end)
     }
 
     /// Deletes what the source has deleted. Returns whether that was acknowledged.
     pub async fn follow_start(&self, client: &mut Client, index: i32, history: &History) -> bool {
         let offset = self.source(index).start;
+        self.delete_before(client, index, offset, history).await
+    }
+
+    async fn delete_before(&self, client: &mut Client, index: i32, offset: i64, history: &History) -> bool {
         let request = DeleteRecordsRequest {
             topics: vec![DeleteRecordsTopic {
                 name: self.topic.name.into(),

@@ -6,7 +6,7 @@
 use crate::error::ConfigError;
 use crate::key::{Key, ValueType};
 use crate::values::Values;
-use crate::{BrokerConfig, LiveConfig, Properties, group, keys, live, topic, value};
+use crate::{BrokerConfig, LiveConfig, Properties, group, keys, live, mirror, topic, value};
 use ottla_types::NodeId;
 use std::collections::{HashMap, HashSet};
 
@@ -256,14 +256,16 @@ fn controller_list(kind: ResourceType, old: Option<&String>, change: &Change) ->
 }
 
 /// Applies a request that names all values (AlterConfigs): returns the values to set, and those to remove because they
-/// are missing.
+/// are missing. The state of a mirror stays.
 pub fn replace(kind: ResourceType, stored: &Properties, values: &Properties) -> (Vec<AlteredValue>, Vec<AlteredValue>) {
     let changed = |(name, text): &(&String, &String)| stored.get(*name) != Some(*text) || kind == ResourceType::Broker;
     let set = values
         .iter()
         .filter(changed)
         .map(|(name, text)| (name.clone(), Some(text.clone())));
-    let gone = stored.keys().filter(|name| !values.contains_key(*name));
+    let gone = stored
+        .keys()
+        .filter(|name| !values.contains_key(*name) && !mirror::is_state(name));
     (set.collect(), gone.map(|name| (name.clone(), None)).collect())
 }
 
@@ -308,7 +310,10 @@ impl Rules<'_> {
             };
         }
         match kind {
-            ResourceType::Topic => topic::validate(self.broker, stored, &values),
+            ResourceType::Topic => {
+                mirror::check_change(stored, outcomes)?;
+                topic::validate(self.broker, stored, &values)
+            }
             ResourceType::Broker => check_broker_name(resource),
             ResourceType::Group if resource.is_empty() => Err(ConfigError::BadRequest(
                 "Default group resources are not allowed.".to_owned(),

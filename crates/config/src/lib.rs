@@ -26,6 +26,7 @@ pub mod keys;
 pub mod listener;
 pub(crate) mod live;
 pub mod loggers;
+pub mod mirror;
 pub mod properties;
 pub mod providers;
 mod reconfigure;

@@ -89,6 +89,8 @@ pub struct TopicConfig {
     pub remote_copy_lag_bytes: i64,
     /// Set while the topic is the read-only mirror of a topic in another cluster.
     pub mirror_source: Option<String>,
+    /// Whether it was one.
+    pub is_promoted: bool,
 }
 
 impl TopicConfig {
@@ -154,6 +156,7 @@ impl TopicConfig {
             remote_copy_lag_ms: lag("remote.copy.lag.ms", local_retention_ms),
             remote_copy_lag_bytes: lag("remote.copy.lag.bytes", local_retention_bytes),
             mirror_source: values.text("ottla.mirror.source").map(str::to_owned),
+            is_promoted: values.text("ottla.mirror.promoted").is_some(),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Adds the ACLs of the source to the target. None is removed, so that producers can lose their rights in the source
-//! before they move.
+//! Adds the ACLs of the source to the target. No right to write that the target has got is taken away again, because
+//! producers lose theirs in the source before they move.
 
 use crate::Messages;
 use crate::topics::in_the;
@@ -17,6 +17,10 @@ use std::collections::HashSet;
 const ANY: i8 = 1;
 /// The permission type of an ACL that allows.
 const ALLOW: i8 = 3;
+/// Operations, and a pattern type.
+const ALL: i8 = 2;
+const WRITE: i8 = 4;
+const PREFIXED: i8 = 4;
 /// Resource types, of an ACL and of a config.
 const CLUSTER: i8 = 4;
 const BROKER: i8 = 4;
@@ -40,8 +44,10 @@ pub(crate) async fn missing(
     let present = describe(target).await.map_err(|failure| in_the("target", &failure))?;
     let has_cluster_acl = present.iter().any(is_of_cluster);
     let present: HashSet<_> = present.iter().map(key).collect();
-    let mut wanted = describe(source).await.map_err(|failure| in_the("source", &failure))?;
-    wanted.retain(|acl| !present.contains(&key(acl)));
+    let all = describe(source).await.map_err(|failure| in_the("source", &failure))?;
+    let (copied, missing): (Vec<_>, Vec<_>) = all.into_iter().partition(|acl| present.contains(&key(acl)));
+    let mut wanted = missing.clone();
+    wanted.retain(|acl| is_wanted(acl, &copied, &missing, messages));
     if !has_cluster_acl && wanted.iter().any(is_of_cluster) && may_allow_everyone(target).await {
         wanted.retain(|acl| !is_of_cluster(acl));
         messages.once(
@@ -53,6 +59,46 @@ pub(crate) async fn missing(
     // No user may get more rights for a moment than in the source.
     wanted.sort_by_key(|acl| acl.permission_type == ALLOW);
     Ok(wanted)
+}
+
+/// An ACL that denies writes comes only with an ACL that it limits. If it comes later, it is the lock of a cut-over.
+fn is_wanted(acl: &AclCreation, copied: &[AclCreation], missing: &[AclCreation], messages: &Messages) -> bool {
+    if acl.permission_type == ALLOW || !is_about_writes(acl) {
+        return true;
+    }
+    let limits = |others: &[AclCreation]| {
+        let mut allowing = others.iter().filter(|other| other.permission_type == ALLOW);
+        allowing.any(|other| is_about_writes(other) && overlap(acl, other))
+    };
+    let subject = format!("The ACL that denies {} to write {}", acl.principal, acl.resource_name);
+    if limits(missing) {
+        messages.once(format!(
+            "{subject} is copied. If it is the lock of the cut-over, remove it in the target with `ottla acls`."
+        ));
+    } else if limits(copied) {
+        messages.once(format!(
+            "{subject} is not copied, because it may be the lock of the cut-over. If the target needs it, add it \
+             there with `ottla acls`."
+        ));
+        return false;
+    }
+    true
+}
+
+fn is_about_writes(acl: &AclCreation) -> bool {
+    [ALL, WRITE].contains(&acl.operation)
+}
+
+/// Whether both ACLs apply to some user and resource.
+fn overlap(one: &AclCreation, other: &AclCreation) -> bool {
+    let covers = |wide: &AclCreation, name: &str| match wide.resource_pattern_type {
+        PREFIXED => name.starts_with(wide.resource_name.as_str()),
+        _ => wide.resource_name == name || wide.resource_name == "*",
+    };
+    let is_for_all = |acl: &AclCreation| acl.principal == "User:*";
+    one.resource_type == other.resource_type
+        && (one.principal == other.principal || is_for_all(one) || is_for_all(other))
+        && (covers(one, &other.resource_name) || covers(other, &one.resource_name))
 }
 
 /// Returns how many ACLs were added.

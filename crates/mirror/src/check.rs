@@ -3,10 +3,10 @@
 use crate::Settings;
 use crate::acls;
 use crate::calls::check_support;
-use crate::groups::{Group, GroupState};
+use crate::groups::{self, Group, GroupState};
 use crate::leaders::Leaders;
 use crate::status::Status;
-use crate::topics::{Pair, Topic};
+use crate::topics::{NO_TOPIC, Pair, Topic};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::by_topic;
 use ottla_client::client::{Client, To};
@@ -38,9 +38,14 @@ pub struct Check {
 
 impl Check {
     pub async fn new(source: &mut Leaders, target: &mut Leaders, settings: &Settings) -> Result<Check, ClientError> {
-        let status = Status::new(source, target, settings).await?;
-        let (source, target) = (&mut source.client, &mut target.client);
+        let mut status = Status::new(source, target, settings).await?;
         let (mut problems, mut warnings, mut chosen) = (Vec::new(), Vec::new(), Vec::new());
+        if let Err(failure) = status.add_groups(source, target, settings).await {
+            problems.push(failure.to_string());
+        } else if settings.groups.is_some() && groups::are_hidden(&mut source.client).await? {
+            warnings.push(groups::HIDDEN.into());
+        }
+        let (source, target) = (&mut source.client, &mut target.client);
         for (name, pair) in &status.survey.pairs {
             match pair {
                 Pair::New { source } | Pair::Mirrored { source, .. } => {
@@ -57,12 +62,11 @@ impl Check {
                     .err()
                     .map(|failure| failure.to_string()),
             ),
-            None => problems
-                .push("There is no topic to copy. The source shows a topic only with the permission Describe.".into()),
+            None => problems.push(NO_TOPIC.into()),
         }
         problems.extend(missing_rights(source, &chosen, "source", &SOURCE_RIGHTS).await?);
         problems.extend(missing_rights(target, &chosen, "target", &TARGET_RIGHTS).await?);
-        for (topic, outcome) in status.survey.create(target, settings, true).await? {
+        for (topic, outcome) in status.survey.create(target, settings, None).await? {
             problems.extend(
                 outcome
                     .err()

@@ -6,7 +6,7 @@
 use crate::Settings;
 use crate::calls::Read;
 use crate::leaders::Leaders;
-use crate::partition::{mismatch, old_format};
+use crate::partition::{is_overtaken, mismatch, old_format};
 use bytes::Bytes;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
@@ -36,6 +36,8 @@ pub struct Compared {
     pub compacted: u64,
     /// The first difference that was found.
     pub difference: Option<String>,
+    /// Whether that is because the source begins after the end of the copy.
+    pub(crate) is_overtaken: bool,
     /// A transaction that is open in the target, and whose outcome is in doubt: the source has none of its records
     /// left, so the producer's next marker may belong to a later one. This has a time before it, and its first offset.
     pub(crate) forgotten_transaction: Option<(Timestamp, Offset)>,
@@ -77,6 +79,7 @@ impl Comparison<'_> {
         let mut compared = Compared {
             offsets: from.max(copied.start).max(source.start).min(copied.end)..copied.end,
             difference: mismatch(&copied, &source),
+            is_overtaken: is_overtaken(&copied, &source),
             ..Compared::default()
         };
         // If not all keys fit into memory, each pass checks those with some of the hashes.

@@ -1,11 +1,9 @@
 //! Chooses the configs that a mirrored topic gets.
 
-use ottla_config::{Properties, keys};
+use ottla_config::{Properties, keys, mirror};
 use ottla_messages::describe_configs_response::DescribeConfigsResourceResult;
 use std::collections::BTreeMap;
 
-/// While a topic has this key, it is read-only. The value names the source's cluster, and its topic id if it has one.
-pub(crate) const MIRROR_SOURCE: &str = "ottla.mirror.source";
 /// The config source of a key that the topic itself sets.
 const SET_BY_TOPIC: i8 = 1;
 
@@ -48,12 +46,6 @@ impl Configs {
         self.own.get(key).or(self.inherited.get(key)).map(String::as_str)
     }
 
-    /// Whether this topic seems to have been a mirror of that one. Hardly anyone else sets all these keys.
-    pub(crate) fn are_copied_from(&self, source: &Configs) -> bool {
-        let mut copied = source.copied().into_keys();
-        copied.all(|key| !ALWAYS_COPIED.contains(&key.as_str()) || self.own.contains_key(&key))
-    }
-
     pub fn is_compacted(&self) -> bool {
         self.get("cleanup.policy")
             .is_some_and(|policy| policy.contains("compact"))
@@ -77,7 +69,7 @@ impl Configs {
         let dropped = self
             .own
             .iter()
-            .filter(|(key, value)| *key != MIRROR_SOURCE && copy_of(key, value).is_none());
+            .filter(|(key, value)| !mirror::is_state(key) && copy_of(key, value).is_none());
         dropped.map(|(key, value)| format!("{key}={value}")).collect()
     }
 
@@ -106,7 +98,7 @@ fn copy_of(key: &str, value: &str) -> Option<String> {
 
 /// Throttles name brokers, and each cluster has its own tiered storage.
 fn is_copied(key: &str) -> bool {
-    !(key == MIRROR_SOURCE
+    !(mirror::is_state(key)
         || key.ends_with(".throttled.replicas")
         || key.starts_with("remote.")
         || key.starts_with("local."))

@@ -16,6 +16,7 @@ use ottla_system::locks::MutexGuard;
 use ottla_system::{Instant, date};
 use ottla_types::{ErrorCode, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -138,11 +139,11 @@ impl Copier {
             failed.insert(at);
         }
         self.append(appends).await;
-        self.follow_log_starts(&touched).await;
-        let results = self.source.offsets(&beyond).await;
-        for (at, offsets) in self.successes(results, "source") {
-            self.copy_of(at).source_has(offsets);
+        for at in self.find_log_starts(&beyond).await {
+            // After a pause, retention would be ahead again.
+            failed.remove(&at);
         }
+        self.follow_log_starts(&touched).await;
         for at in touched {
             if failed.contains(&at) {
                 self.wait(at)
@@ -200,6 +201,25 @@ impl Copier {
                 .fetch_add(next.records.len() as u64, Ordering::Relaxed);
             copy.appended(next, copied);
         }
+    }
+
+    /// Asks the source about partitions whose fetch was out of range. Returns those that begin later.
+    async fn find_log_starts(&mut self, partitions: &[TopicPartition]) -> Vec<usize> {
+        let results = self.source.offsets(partitions).await;
+        let mut later = Vec::new();
+        for (at, offsets) in self.successes(results, "source") {
+            let Some(Range { start, end }) = self.copy_of(at).source_has(offsets) else {
+                continue;
+            };
+            self.shared.settings.messages.once(format!(
+                "{} begins later, at offset {end}: the source has deleted the offsets {start}-{} before the first copy \
+                 reached them.",
+                self.name(at),
+                end - 1
+            ));
+            later.push(at);
+        }
+        later
     }
 
     async fn follow_log_starts(&mut self, partitions: &[usize]) {

@@ -2,12 +2,16 @@
 
 use crate::Settings;
 use crate::topics::in_the;
-use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::offsets::{self, StableOffsets};
 use ottla_client::client::partitions::TopicPartition;
+use ottla_client::client::{Client, To};
+use ottla_messages::describe_groups_request::DescribeGroupsRequest;
+use ottla_messages::describe_groups_response::DescribeGroupsResponse;
 use ottla_types::{ErrorCode, Offset};
 use std::collections::BTreeMap;
+
+pub(crate) const HIDDEN: &str = "The source may hide groups, because the mirror lacks the permission Describe on them.";
 
 /// The ends of the mirrored partitions in the target.
 pub(crate) type Ends = BTreeMap<TopicPartition, Offset>;
@@ -45,10 +49,19 @@ pub(crate) async fn follow(
     ends: &Ends,
     copies: bool,
 ) -> Result<Vec<Group>, ClientError> {
-    let listed = source
+    let Some(pattern) = &settings.groups else {
+        return Ok(Vec::new());
+    };
+    let mut listed = source
         .groups(&[], &[])
         .await
         .map_err(|failure| in_the("source", &failure))?;
+    listed.retain(|id, _| pattern.is_match(id));
+    if listed.is_empty() && are_hidden(source).await? {
+        return Err(ClientError::general(&format!(
+            "{HIDDEN} To copy no group, use --groups ''."
+        )));
+    }
     let in_target = target
         .groups(&[], &[])
         .await
@@ -56,9 +69,6 @@ pub(crate) async fn follow(
     let has_members = |state: &str| !matches!(state, "" | "Empty" | "Dead");
     let mut groups = Vec::new();
     for (id, group) in listed {
-        if !settings.groups.is_match(&id) {
-            continue;
-        }
         if group.protocol_type == "share" {
             settings.messages.once(format!("The share group {id} is not copied."));
             continue;
@@ -93,6 +103,18 @@ pub(crate) async fn follow(
         groups.push(Group { id, state });
     }
     Ok(groups)
+}
+
+/// A list silently leaves out the groups that its user may not describe. Only a request with a name is refused.
+pub(crate) async fn are_hidden(source: &mut Client) -> Result<bool, ClientError> {
+    let request = DescribeGroupsRequest {
+        groups: vec!["any-group".into()],
+        ..DescribeGroupsRequest::default()
+    };
+    let response: Result<DescribeGroupsResponse, _> = source.ask("describeGroups", To::Anyone, &request).await;
+    let groups = response.map_err(|failure| in_the("source", &failure))?.groups;
+    let denied = ErrorCode::GroupAuthorizationFailed.code();
+    Ok(groups.iter().any(|group| group.error_code == denied))
 }
 
 /// Returns `None` if the group has no offsets in mirrored partitions. Without `before_commit`, it changes nothing.

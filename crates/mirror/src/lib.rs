@@ -2,7 +2,7 @@
 //!
 //! Begin with `run`: it follows `topics`, `groups` and `acls`, and gives the partitions of each source broker to a few
 //! `copier` tasks. These do the I/O for `partition`, which decides what is appended and when a partition stops. In
-//! doubt it asks `compare`. No state is stored: the target's logs and one topic config tell where to go on.
+//! doubt it asks `compare`. The process stores nothing: the target's logs and topic configs tell where to go on.
 //!
 //! `leaders` and `calls` have the requests to the leaders of partitions. `ottla restore` writes through them, too.
 #![cfg(not(schedules))]
@@ -18,6 +18,7 @@ mod copier;
 pub mod groups;
 pub mod leaders;
 pub mod metrics;
+mod origin;
 mod partition;
 pub mod promote;
 pub mod run;
@@ -44,7 +45,8 @@ pub type CopySchemas = Box<dyn Fn() -> Result<Vec<String>, String> + Send + Sync
 pub struct Settings {
     pub topics: Regex,
     pub excluded_topics: Option<Regex>,
-    pub groups: Regex,
+    /// `None` copies no group.
+    pub groups: Option<Regex>,
     /// `None` takes that of the source or the target's default, whichever is higher.
     pub replication_factor: Option<i16>,
     pub copies_acls: bool,

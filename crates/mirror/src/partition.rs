@@ -9,6 +9,9 @@
 //!   tombstone from it.
 //!
 //! Compaction also changes batches in harmless ways. So in both cases a comparison of the records decides.
+//!
+//! A copy begins with the records that expire next. So until it has first caught up, it begins anew whenever retention
+//! overtakes it. After that, consumers may rely on it, and missed records stop it.
 
 use crate::calls::{Fetched, first_header};
 use crate::compare::MAX_BATCH_BYTES;
@@ -54,6 +57,8 @@ pub(crate) struct PartitionCopy {
     pub copied: Range<Offset>,
     /// The log start and the high watermark of the source.
     pub source: Range<Offset>,
+    /// The first copy lasts until `copied` reaches this offset, which follows the end of the source meanwhile.
+    first_end: Offset,
     /// Whether the source has answered yet.
     is_known: bool,
     /// The last batch of the target, unless that is deleted.
@@ -79,10 +84,26 @@ pub(crate) struct NextBatches {
 }
 
 impl PartitionCopy {
+    pub fn new(first_end: Offset) -> PartitionCopy {
+        PartitionCopy {
+            first_end,
+            ..PartitionCopy::default()
+        }
+    }
+
+    pub fn is_first_copy(&self) -> bool {
+        self.copied.end < self.first_end.max(1)
+    }
+
+    /// Only an empty log of the target can skip offsets.
+    fn may_begin_later(&self) -> bool {
+        self.copied.is_empty() && self.is_first_copy()
+    }
+
     /// The first offset that is missing.
     pub fn position(&self) -> Offset {
-        if self.copied.end == 0 {
-            self.source.start
+        if self.may_begin_later() {
+            self.source.start.max(self.copied.end)
         } else {
             self.copied.end
         }
@@ -139,14 +160,29 @@ impl PartitionCopy {
         self.phase == Phase::Unconfirmed && fetched.high_watermark < self.copied.end
     }
 
-    /// The fetch offset was out of range, and these are the offsets of the source.
-    pub fn source_has(&mut self, offsets: Range<Offset>) {
-        if let Some(reason) = mismatch(&self.copied, &offsets) {
+    /// The fetch offset was out of range, and these are the offsets of the source. Returns those that a first copy skips.
+    pub fn source_has(&mut self, offsets: Range<Offset>) -> Option<Range<Offset>> {
+        let skipped = self.position()..offsets.start;
+        let skips = self.is_first_copy() && !skipped.is_empty();
+        if skips {
+            // `due_deletion` now empties the copy.
+            (self.phase, self.last, self.awaited) = (Phase::Copying, None, BTreeSet::new());
+        } else if let Some(reason) = mismatch(&self.copied, &offsets) {
             self.phase = Phase::Stopped(reason);
         } else if offsets.start >= self.copied.end {
             self.phase = Phase::Copying;
         } else {
             self.doubt();
+        }
+        // A new copy asks for offset 0 only because it does not know the log start yet.
+        let has_begun = self.is_known || skipped.start > 0;
+        self.set_source(offsets);
+        (skips && has_begun).then_some(skipped)
+    }
+
+    fn set_source(&mut self, offsets: Range<Offset>) {
+        if self.is_first_copy() {
+            self.first_end = self.first_end.max(offsets.end);
         }
         self.source = offsets;
     }
@@ -160,7 +196,7 @@ impl PartitionCopy {
         now: Timestamp,
     ) -> Option<NextBatches> {
         let position = self.position();
-        self.source = fetched.log_start.max(self.source.start)..fetched.high_watermark;
+        self.set_source(fetched.log_start.max(self.source.start)..fetched.high_watermark);
         self.is_known = true;
         let records = self.confirm(&fetched.records)?;
         let renewed = asked_at.saturating_add(retention_ms.max(MIN_SAFE_MS));
@@ -173,7 +209,7 @@ impl PartitionCopy {
         let is_safe = self.copied.is_empty() || now < self.safe_until;
         let mut out = Vec::with_capacity(records.len());
         let obstacle = self.convert(records, position, is_safe, &mut out);
-        if self.copied.end == 0 && records.is_empty() && position > 0 && position == fetched.high_watermark {
+        if position > self.copied.end && records.is_empty() && position == fetched.high_watermark {
             // All records are deleted, but new ones must continue at the same offset.
             restored::fill(&mut out, position - 1..position);
         }
@@ -199,9 +235,9 @@ impl PartitionCopy {
         let mut rest = batches(records);
         while let Some(batch) = rest.next() {
             let header = &batch.header;
-            if self.copied.end == 0 && out.is_empty() {
+            if self.may_begin_later() && out.is_empty() {
                 // DeleteRecords can move the log start into a batch.
-                next = next.min(header.base_offset);
+                next = next.min(header.base_offset).max(self.copied.end);
             }
             if let Some(reason) = refusal(&batch, next) {
                 return Some(Phase::Stopped(reason));
@@ -274,7 +310,7 @@ pub(crate) fn mismatch(copied: &Range<Offset>, source: &Range<Offset>) -> Option
         Some(format!(
             "The source ends at offset {source_end}, but the copy at {end}. {TRUNCATED} {COPY_AGAIN}"
         ))
-    } else if end > 0 && source.start > end {
+    } else if is_overtaken(copied, source) {
         let last = source.start - 1;
         Some(format!(
             "The source has deleted the offsets {end}-{last} before they were copied. {COPY_AGAIN}"
@@ -282,6 +318,11 @@ pub(crate) fn mismatch(copied: &Range<Offset>, source: &Range<Offset>) -> Option
     } else {
         None
     }
+}
+
+/// Whether the source has deleted the records with which a copy would go on.
+pub(crate) fn is_overtaken(copied: &Range<Offset>, source: &Range<Offset>) -> bool {
+    copied.end > 0 && source.start > copied.end
 }
 
 pub(crate) fn old_format(header: &BatchHeader) -> Option<String> {

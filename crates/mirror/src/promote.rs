@@ -2,23 +2,53 @@
 
 use crate::Settings;
 use crate::calls::{Append, ListOffset, TargetTopic, each};
-use crate::configs::MIRROR_SOURCE;
 use crate::groups::GroupState;
 use crate::leaders::{Leaders, all_of};
+use crate::origin::{Origin, Promotion};
 use crate::partition::Phase;
 use crate::run::{Mirror, Progress, copy_the_rest};
-use crate::topics::{self, PROMOTING, Pair, Topic};
+use crate::topics::{self, NO_TOPIC, Pair, Topic};
 use ottla_client::client::BACKOFF;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
+use ottla_config::mirror::{FIRST_ENDS, PROMOTED, PROMOTING, SOURCE};
+use ottla_config::voters::Address;
 use ottla_system::Instant;
-use ottla_types::{ErrorCode, Offset};
-use std::collections::BTreeMap;
+use ottla_types::{ErrorCode, Offset, ProducerId};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::sleep;
 
 /// How long the source must stand still. That only catches busy producers; the user has to stop them all.
 const QUIET: Duration = Duration::from_secs(3);
+
+/// A read-only topic of the target: a mirror, or one that is being restored.
+#[derive(Clone)]
+pub struct ReadOnlyTopic {
+    pub name: String,
+    pub partition_count: i32,
+    pub target: TargetTopic,
+}
+
+impl From<Topic> for ReadOnlyTopic {
+    fn from(topic: Topic) -> ReadOnlyTopic {
+        ReadOnlyTopic {
+            target: topic.as_target(),
+            name: topic.name,
+            partition_count: topic.partition_count,
+        }
+    }
+}
+
+impl ReadOnlyTopic {
+    fn partitions(&self) -> impl Iterator<Item = TopicPartition> {
+        (0..self.partition_count).map(|index| TopicPartition::new(&self.name, index))
+    }
+
+    fn source(&self) -> &str {
+        self.target.mirror_source.as_deref().unwrap_or_default()
+    }
+}
 
 /// The ends of the source's partitions, and since when they are the same.
 struct Seen {
@@ -30,7 +60,13 @@ struct Seen {
 
 /// Copies until both clusters are equal, and returns the topics that can be promoted then. `report` gets what it waits
 /// for.
-pub async fn catch_up(mut mirror: Mirror, mut report: impl FnMut(Progress, &str)) -> Result<Vec<Topic>, ClientError> {
+pub async fn catch_up(
+    mut mirror: Mirror,
+    mut report: impl FnMut(Progress, &str),
+) -> Result<Vec<ReadOnlyTopic>, ClientError> {
+    if mirror.survey.pairs.is_empty() {
+        return Err(ClientError::general(NO_TOPIC));
+    }
     let mut seen = Seen {
         ends: BTreeMap::new(),
         since: Instant::now(),
@@ -56,7 +92,7 @@ pub async fn catch_up(mut mirror: Mirror, mut report: impl FnMut(Progress, &str)
     let targets = std::mem::take(&mut mirror.survey.pairs)
         .into_values()
         .filter_map(|pair| match pair {
-            Pair::Mirrored { target, .. } | Pair::Promoting { target } => Some(target),
+            Pair::Mirrored { target, .. } | Pair::Promoting { target } => Some(target.into()),
             _ => None,
         });
     Ok(targets.collect())
@@ -154,70 +190,112 @@ async fn copy_groups(mirror: &mut Mirror) -> Result<Option<String>, ClientError>
     })
 }
 
-/// The chosen topics of the target that are mirrors, for a promotion without the source.
-pub async fn mirrors(target: &mut Leaders, settings: &Settings) -> Result<Vec<Topic>, ClientError> {
+/// The chosen topics of the target that are mirrors, for a promotion without the source. With the servers of `--from`,
+/// only those of that cluster.
+pub async fn mirrors(
+    target: &mut Leaders,
+    from: Option<&[Address]>,
+    settings: &Settings,
+) -> Result<Vec<ReadOnlyTopic>, ClientError> {
     let (_, topics) = topics::describe(&mut target.client, |name| settings.is_chosen(name)).await?;
-    let mut topics: Vec<_> = topics.into_values().collect::<Result<_, _>>()?;
-    topics.retain(|topic| topic.mirror_source().is_some());
-    Ok(topics)
+    let mut copies = Vec::new();
+    for topic in topics.into_values() {
+        let topic = topic?;
+        let promoted = topic.promotion().map(|promotion| promotion.origin);
+        let origin = topic.mirror_source().map(Origin::parse).or(promoted);
+        copies.extend(origin.map(|origin| (origin, topic)));
+    }
+    let named = copies
+        .iter()
+        .filter(|(origin, _)| from.is_none_or(|from| origin.is_at(from)));
+    let clusters = BTreeSet::from_iter(named.map(|(origin, _)| origin.cluster.clone()));
+    if clusters.is_empty() {
+        return Err(ClientError::general(&match copies.first() {
+            None => "No chosen topic is a mirror.".into(),
+            Some((origin, Topic { name, .. })) => format!(
+                "No chosen topic was mirrored from these servers. For example, {name} comes from {origin}. Name that \
+                 server, or leave out --from and choose with --topics."
+            ),
+        }));
+    }
+    copies.retain(|(origin, topic)| clusters.contains(&origin.cluster) && topic.mirror_source().is_some());
+    Ok(copies.into_iter().map(|(_, topic)| topic.into()).collect())
 }
 
 /// Shuts out all mirrors, aborts the transactions that they have left open, and lets producers in.
-pub async fn promote(target: &mut Leaders, topics: &[Topic], settings: &Settings) -> Result<(), ClientError> {
-    let closed = |topic: &Topic| {
-        let source = topic.mirror_source().unwrap_or_default();
-        Some(format!(
-            "{PROMOTING}{}",
-            source.strip_prefix(PROMOTING).unwrap_or(source)
-        ))
-    };
-    let partitions = set_mirror_source(target, topics, closed).await?;
-    let report = |partition: &TopicPartition, producer, first| {
-        settings.messages.once(format!(
-            "{partition}: aborting the transaction of the source's producer {producer} that began at offset {first}. \
-             It may be committed in other partitions."
-        ));
-    };
-    target.abort_open_transactions(&partitions, report).await?;
-    set_mirror_source(target, topics, |_| None).await.map(drop)
+/// `Leaders::abort_open_transactions` explains `report`.
+pub async fn promote(
+    target: &mut Leaders,
+    topics: &[ReadOnlyTopic],
+    report: impl Fn(&TopicPartition, ProducerId, Offset),
+) -> Result<(), ClientError> {
+    let mut topics = topics.to_vec();
+    for topic in topics.iter_mut().filter(|topic| !topic.source().starts_with(PROMOTING)) {
+        topic.target.mirror_source = Some(format!("{PROMOTING}{}", topic.source()).into());
+    }
+    let ends = set_sources(target, &topics).await?;
+    target.abort_open_transactions(&partitions_of(&topics), report).await?;
+    let changes = topics.iter().map(|topic| {
+        let promotion = Promotion {
+            origin: Origin::parse(topic.source()),
+            copied: topic.partitions().map(|name| ends[&name]).fold(0, i64::saturating_add),
+        };
+        let changes = [
+            (SOURCE, None),
+            (FIRST_ENDS, None),
+            (PROMOTED, Some(promotion.to_string())),
+        ];
+        (
+            topic.name.clone(),
+            changes.map(|(key, value)| (key.into(), value)).into(),
+        )
+    });
+    alter_all(target, changes.collect()).await?;
+    topics.iter_mut().for_each(|topic| topic.target.mirror_source = None);
+    until_known(target, &topics).await.map(drop)
 }
 
-/// Returns once the leaders of all partitions know the new value.
-async fn set_mirror_source(
+/// Stores the mirror sources of these topics. Returns the ends of their partitions, once all leaders know of it.
+pub async fn set_sources(
     target: &mut Leaders,
-    topics: &[Topic],
-    value: impl Fn(&Topic) -> Option<String>,
-) -> Result<BTreeMap<TopicPartition, TargetTopic>, ClientError> {
-    let changes = topics
-        .iter()
-        .map(|topic| (topic.name.clone(), [(MIRROR_SOURCE.into(), value(topic))].into()));
-    for (topic, outcome) in topics::alter_configs(&mut target.client, &changes.collect()).await? {
+    topics: &[ReadOnlyTopic],
+) -> Result<BTreeMap<TopicPartition, Offset>, ClientError> {
+    let change = |topic: &ReadOnlyTopic| {
+        (
+            topic.name.clone(),
+            [(SOURCE.into(), Some(topic.source().into()))].into(),
+        )
+    };
+    alter_all(target, topics.iter().map(change).collect()).await?;
+    until_known(target, topics).await
+}
+
+async fn alter_all(target: &mut Leaders, changes: topics::Changes) -> Result<(), ClientError> {
+    for (topic, outcome) in topics::alter_configs(&mut target.client, &changes).await? {
         outcome.map_err(|failure| ClientError::new(failure.code, format!("{topic}: {failure}")))?;
     }
-    let mut partitions = BTreeMap::new();
-    for topic in topics {
-        let changed = TargetTopic {
-            id: topic.id,
-            mirror_source: value(topic).map(Into::into),
-        };
-        partitions.extend(topic.partitions().map(|partition| (partition, changed.clone())));
-    }
+    Ok(())
+}
+
+async fn until_known(
+    target: &mut Leaders,
+    topics: &[ReadOnlyTopic],
+) -> Result<BTreeMap<TopicPartition, Offset>, ClientError> {
     let until = Instant::now() + target.client.timeout();
     loop {
-        let calls = partitions.iter().map(|(partition, topic)| {
-            (
-                partition.clone(),
-                Append {
-                    topic: topic.clone(),
-                    records: None,
-                },
-            )
-        });
+        let calls = partitions_of(topics).into_iter();
+        let calls = calls.map(|(partition, topic)| (partition, Append { topic, records: None }));
         match all_of(target.ask(calls.collect()).await) {
             Err(failure) if failure.code == ErrorCode::PolicyViolation && Instant::now() < until => {
                 sleep(BACKOFF).await
             }
-            result => return result.map(|_| partitions),
+            result => return Ok(result?.into_iter().map(|(name, offsets)| (name, offsets.end)).collect()),
         }
     }
+}
+
+fn partitions_of(topics: &[ReadOnlyTopic]) -> BTreeMap<TopicPartition, TargetTopic> {
+    let all = topics.iter();
+    all.flat_map(|topic| topic.partitions().map(|partition| (partition, topic.target.clone())))
+        .collect()
 }

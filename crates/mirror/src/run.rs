@@ -117,7 +117,7 @@ impl Mirror {
 
     /// Whether the target has all chosen topics, and none of them is a mirror.
     pub fn has_nothing_to_copy(&self) -> bool {
-        let is_writable = |pair: &Pair| matches!(pair, Pair::Writable);
+        let is_writable = |pair: &Pair| matches!(pair, Pair::Promoted { .. } | Pair::Registry);
         !self.survey.pairs.is_empty() && self.survey.pairs.values().all(is_writable)
     }
 
@@ -146,7 +146,7 @@ impl Mirror {
         self.follow_leaders().await?;
         let outcomes = self
             .survey
-            .follow(&mut self.target.client, &settings)
+            .follow(&mut self.source, &mut self.target.client, &settings)
             .await
             .map_err(|failure| in_the("target", &failure))?;
         self.is_settled = outcomes.is_empty();

@@ -124,6 +124,6 @@ fn new_partition(name: &TopicPartition, source: &Topic, target: &Topic) -> Arc<M
         target: target.as_target(),
         retention_ms: AtomicI64::new(0),
         is_compacted: AtomicBool::new(false),
-        copy: Mutex::default(),
+        copy: Mutex::new(PartitionCopy::new(target.first_end(name.index))),
     })
 }

@@ -1,16 +1,23 @@
 //! Tells how far a mirror has come, from both clusters alone. It changes nothing, and needs no running mirror.
 
 use crate::Settings;
-use crate::calls::ReadHeader;
+use crate::calls::{ListOffset, ReadHeader, each};
 use crate::groups::{self, Group};
-use crate::leaders::Leaders;
-use crate::partition::{mismatch, old_format};
+use crate::leaders::{Leaders, all_of};
+use crate::partition::{is_overtaken, mismatch, old_format};
 use crate::topics::{Pair, Survey, in_the};
+use ottla_client::client::BACKOFF;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
+use ottla_system::Instant;
 use ottla_types::Offset;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// While producers write, there is always some lag. A mirror that keeps up copies it within this time.
+const MAX_DELAY: Duration = Duration::from_secs(3);
 
 /// A partition of a topic that is mirrored, or will be.
 #[derive(Default)]
@@ -29,6 +36,11 @@ impl PartitionStatus {
         (self.source.end - self.position()).max(0)
     }
 
+    /// Whether retention has overtaken the first copy.
+    pub fn begins_later(&self) -> bool {
+        self.problem.is_none() && is_overtaken(&self.copied, &self.source)
+    }
+
     fn position(&self) -> Offset {
         self.copied.end.max(self.source.start)
     }
@@ -41,9 +53,15 @@ pub struct Status {
 }
 
 impl Status {
+    /// Leaves out the groups.
     pub async fn new(source: &mut Leaders, target: &mut Leaders, settings: &Settings) -> Result<Status, ClientError> {
         let survey = Survey::new(&mut source.client, &mut target.client, settings).await?;
-        let in_target = Vec::from_iter(survey.mirrored().flat_map(|(_, target)| target.partitions()));
+        let first_ends = survey.mirrored().flat_map(|(_, target)| {
+            let partitions = target.partitions();
+            partitions.map(|partition| (partition.clone(), target.first_end(partition.index)))
+        });
+        let first_ends = BTreeMap::from_iter(first_ends);
+        let in_target = Vec::from_iter(first_ends.keys().cloned());
         let in_source = survey.pairs.values().filter_map(|pair| match pair {
             Pair::New { source } | Pair::Mirrored { source, .. } => Some(source.partitions()),
             _ => None,
@@ -58,7 +76,10 @@ impl Status {
                 .map_err(|failure| in_the("target", &failure));
             let status = match (offsets.map_err(|failure| in_the("source", &failure)), copied) {
                 (Ok(source), Ok(copied)) => PartitionStatus {
-                    problem: mismatch(&copied, &source),
+                    problem: mismatch(&copied, &source).filter(|_| {
+                        let is_first_copy = first_ends.get(&name).is_some_and(|end| copied.end < *end);
+                        !(is_first_copy && is_overtaken(&copied, &source))
+                    }),
                     source,
                     copied,
                     lag_ms: 0,
@@ -71,17 +92,67 @@ impl Status {
             partitions.insert(name, status);
         }
         look_at_next_batches(source, &mut partitions).await;
-        let ends = partitions
-            .iter()
-            .map(|(name, status)| (name.clone(), status.copied.end))
-            .collect();
-        let groups = groups::follow(&mut source.client, &mut target.client, settings, &ends, false).await?;
         Ok(Status {
             survey,
             partitions,
-            groups,
+            groups: Vec::new(),
         })
     }
+
+    pub async fn add_groups(
+        &mut self,
+        source: &mut Leaders,
+        target: &mut Leaders,
+        settings: &Settings,
+    ) -> Result<(), ClientError> {
+        let ends = self.partitions.iter();
+        let ends = ends.map(|(name, status)| (name.clone(), status.copied.end)).collect();
+        self.groups = groups::follow(&mut source.client, &mut target.client, settings, &ends, false).await?;
+        Ok(())
+    }
+
+    /// Gives a running mirror a moment to copy the lag. Returns how many of these offsets are still missing then.
+    pub async fn missing(&self, target: &mut Leaders) -> i64 {
+        let mut lags = BTreeMap::from_iter(self.partitions.iter().map(|(name, status)| (name, status.lag())));
+        let until = Instant::now() + MAX_DELAY;
+        loop {
+            lags.retain(|_, lag| *lag > 0);
+            if lags.is_empty() || Instant::now() >= until {
+                return lags.into_values().fold(0, i64::saturating_add);
+            }
+            sleep(BACKOFF).await;
+            let ends = target
+                .attempt(&each(lags.keys().copied(), || ListOffset::HighWatermark))
+                .await;
+            for (name, lag) in &mut lags {
+                if let Some(Ok(end)) = ends.get(name) {
+                    *lag = (self.partitions[name].source.end - end).min(*lag);
+                }
+            }
+        }
+    }
+}
+
+/// Says for each promoted topic that lacks offsets of its source how many these are.
+pub async fn left_behind(source: &mut Leaders, survey: &Survey) -> Result<Vec<String>, ClientError> {
+    let promoted = survey.pairs.values().filter_map(|pair| match pair {
+        Pair::Promoted { source, copied } => Some((source, *copied)),
+        _ => None,
+    });
+    let partitions = Vec::from_iter(promoted.clone().flat_map(|(topic, _)| topic.partitions()));
+    let ends = all_of(source.ask(each(&partitions, || ListOffset::HighWatermark)).await);
+    let ends = ends.map_err(|failure| in_the("source", &failure))?;
+    let problems = promoted.filter_map(|(topic, copied)| {
+        let total = topic.partitions().map(|name| ends[&name]).fold(0, i64::saturating_add);
+        (total > copied).then(|| {
+            let (name, count) = (&topic.name, total.saturating_sub(copied));
+            format!(
+                "{name} is promoted, but lacks the last {count} offset(s) of the source. They came later, or the \
+                 promotion was forced. The mirror cannot copy them any more."
+            )
+        })
+    });
+    Ok(problems.collect())
 }
 
 async fn look_at_next_batches(source: &mut Leaders, partitions: &mut BTreeMap<TopicPartition, PartitionStatus>) {

@@ -32,6 +32,7 @@ pub(crate) async fn compare_in_turn(shared: Arc<Shared>, source: Client, target:
         let verdict = settle(&mut comparison, suspicion, partition.retention_ms()).await;
         let mut copy = partition.copy.lock();
         match verdict {
+            Ok(Compared { is_overtaken: true, .. }) if copy.is_first_copy() => copy.phase = Phase::Unlocated,
             Ok(Compared {
                 difference: Some(reason),
                 ..

@@ -1,13 +1,17 @@
 //! Finds the topics of both clusters, and lets those of the target follow: their existence, partitions and configs.
 
 use crate::Settings;
-use crate::calls::TargetTopic;
-use crate::configs::{Configs, MIRROR_SOURCE};
+use crate::calls::{ListOffset, TargetTopic, each};
+use crate::configs::Configs;
+use crate::leaders::{Leaders, Results};
+use crate::origin::{Origin, Promotion, first_end, format_first_ends};
 use crate::partition::COPY_AGAIN;
 use compact_str::CompactString;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{Client, To};
+use ottla_config::mirror::{FIRST_ENDS, PROMOTED, PROMOTING, SOURCE};
+use ottla_config::voters::Address;
 use ottla_messages::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
 use ottla_messages::create_partitions_response::CreatePartitionsResponse;
 use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
@@ -18,19 +22,18 @@ use ottla_messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 use ottla_messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
-use ottla_types::{ErrorCode, Uuid};
+use ottla_types::{ErrorCode, Offset, PartitionId, Uuid};
 use std::collections::BTreeMap;
 
 /// The resource type of topics.
 const TOPIC: i8 = 2;
 /// A broker limits the size of its response, and a controller that of its decision.
 pub(crate) const TOPICS_PER_REQUEST: usize = 200;
-/// A promotion begins by putting this before the mirror source. No mirror can write then, and no producer yet.
-pub(crate) const PROMOTING: &str = "promoting:";
 /// The topic of a schema registry.
 pub(crate) const SCHEMAS: &str = "_schemas";
 const IN_THE_WAY: &str = "The target has its own topic of this name, perhaps created by a client. Delete it there, or \
                           leave it out with --exclude.";
+pub const NO_TOPIC: &str = "There is no topic to copy. The source shows a topic only with the permission Describe.";
 const TIMEOUT_MS: i32 = 20_000;
 
 /// A topic in one of the clusters.
@@ -49,7 +52,17 @@ impl Topic {
     }
 
     pub(crate) fn mirror_source(&self) -> Option<&str> {
-        self.configs.get(MIRROR_SOURCE)
+        self.configs.get(SOURCE)
+    }
+
+    pub(crate) fn promotion(&self) -> Option<Promotion> {
+        Promotion::parse(self.configs.get(PROMOTED)?)
+    }
+
+    /// The first copy of a partition lasts at least until this offset.
+    pub(crate) fn first_end(&self, partition: PartitionId) -> Offset {
+        let ends = self.configs.get(FIRST_ENDS);
+        ends.and_then(|ends| first_end(ends, partition)).unwrap_or(0)
     }
 
     pub(crate) fn as_target(&self) -> TargetTopic {
@@ -74,8 +87,13 @@ pub enum Pair {
     Promoting {
         target: Topic,
     },
-    /// The target's topic was promoted, or belongs to its schema registry.
-    Writable,
+    /// `copied` is the sum of the end offsets at the promotion.
+    Promoted {
+        source: Topic,
+        copied: i64,
+    },
+    /// The target's topic belongs to its schema registry.
+    Registry,
     /// The topic cannot be copied, for this reason.
     Stopped(String),
 }
@@ -91,7 +109,7 @@ impl Pair {
             Pair::Promoting { .. } => Some(format!(
                 "{name} is being promoted. If that was interrupted, promote it again."
             )),
-            Pair::Writable => Some(format!(
+            Pair::Promoted { .. } | Pair::Registry => Some(format!(
                 "{name} is writable in the target, so it is not copied any more."
             )),
             Pair::Stopped(reason) => Some(format!("{name} has stopped: {reason}")),
@@ -102,6 +120,7 @@ impl Pair {
 /// The chosen topics of both clusters, by name.
 pub struct Survey {
     source_cluster: String,
+    source_servers: Vec<Address>,
     pub pairs: BTreeMap<String, Pair>,
 }
 
@@ -118,6 +137,7 @@ impl Survey {
         }
         let mut survey = Survey {
             source_cluster,
+            source_servers: source.settings().bootstrap.clone(),
             pairs: BTreeMap::new(),
         };
         for (name, source) in sources {
@@ -138,19 +158,24 @@ impl Survey {
     }
 
     fn relate(&self, source: Option<Topic>, target: Topic) -> Pair {
+        let is_named = |origin: &Origin, source: &Topic| origin.is_topic(&self.source_cluster, source.id);
         let Some(named) = target.mirror_source() else {
-            let is_promoted = source.is_some_and(|source| target.configs.are_copied_from(&source.configs));
-            return if is_promoted || target.name == SCHEMAS {
-                Pair::Writable
-            } else {
-                Pair::Stopped(IN_THE_WAY.into())
+            return match source.zip(target.promotion()) {
+                Some((source, Promotion { origin, copied })) if is_named(&origin, &source) => {
+                    Pair::Promoted { source, copied }
+                }
+                _ if target.name == SCHEMAS => Pair::Registry,
+                Some((_, Promotion { origin, .. })) => Pair::Stopped(format!(
+                    "The target writes it, and has copied it from another topic: {origin}. Leave it out with --exclude."
+                )),
+                None => Pair::Stopped(IN_THE_WAY.into()),
             };
         };
-        let is_same = |source: &Topic| named == self.name_of(source) || named == self.source_cluster;
+        let is_same = |source: &Topic| is_named(&Origin::parse(named), source);
         let force = "To keep what was copied, promote it with --force.";
         match source {
-            _ if named.starts_with(PROMOTING) => Pair::Promoting { target },
             _ if !self.is_source(named) => Pair::Stopped(format!("It mirrors another cluster: {named}.")),
+            _ if named.starts_with(PROMOTING) => Pair::Promoting { target },
             None => Pair::Stopped(format!("The source has deleted the topic, or hides it. {force}")),
             Some(source) if is_same(&source) && source.partition_count >= target.partition_count => {
                 Pair::Mirrored { source, target }
@@ -165,15 +190,7 @@ impl Survey {
     }
 
     fn is_source(&self, named: &str) -> bool {
-        let named = named.strip_prefix(PROMOTING).unwrap_or(named);
-        named.split('/').next() == Some(&self.source_cluster)
-    }
-
-    fn name_of(&self, source: &Topic) -> String {
-        match source.id {
-            Uuid::ZERO => self.source_cluster.clone(),
-            id => format!("{}/{id}", self.source_cluster),
-        }
+        Origin::parse(named).cluster == self.source_cluster
     }
 
     /// The source and the target of each mirrored topic.
@@ -185,8 +202,15 @@ impl Survey {
     }
 
     /// Changes the target. Returns what was changed or refused, by topic.
-    pub(crate) async fn follow(&self, target: &mut Client, settings: &Settings) -> Result<Outcomes, ClientError> {
-        let mut outcomes = self.create(target, settings, false).await?;
+    pub(crate) async fn follow(
+        &self,
+        source: &mut Leaders,
+        target: &mut Client,
+        settings: &Settings,
+    ) -> Result<Outcomes, ClientError> {
+        let new = Vec::from_iter(self.new_topics().flat_map(Topic::partitions));
+        let ends = source.attempt(&each(&new, || ListOffset::HighWatermark)).await;
+        let mut outcomes = self.create(target, settings, Some(&ends)).await?;
         let mut request = CreatePartitionsRequest {
             timeout_ms: TIMEOUT_MS,
             ..CreatePartitionsRequest::default()
@@ -219,21 +243,27 @@ impl Survey {
         Ok(outcomes)
     }
 
-    /// Creates the topics that are new.
+    fn new_topics(&self) -> impl Iterator<Item = &Topic> {
+        self.pairs.values().filter_map(|pair| match pair {
+            Pair::New { source } => Some(source),
+            _ => None,
+        })
+    }
+
+    /// Creates the topics that are new. Without the `ends` of their sources, this only tries whether it could.
     pub(crate) async fn create(
         &self,
         target: &mut Client,
         settings: &Settings,
-        validate_only: bool,
+        ends: Option<&Results<Offset>>,
     ) -> Result<Outcomes, ClientError> {
-        let new = self.pairs.values().filter_map(|pair| match pair {
-            Pair::New { source } => Some(source),
-            _ => None,
-        });
         let mut outcomes = Outcomes::new();
-        for sources in Vec::from_iter(new).chunks(TOPICS_PER_REQUEST) {
+        for sources in Vec::from_iter(self.new_topics()).chunks(TOPICS_PER_REQUEST) {
             let mut request = CreateTopicsRequest {
-                topics: sources.iter().map(|source| self.creatable(source, settings)).collect(),
+                topics: sources
+                    .iter()
+                    .map(|source| self.creatable(source, settings, ends))
+                    .collect(),
                 timeout_ms: TIMEOUT_MS,
                 validate_only: true,
             };
@@ -251,7 +281,7 @@ impl Survey {
                     topic.replication_factor = source.replication_factor.max(default).min(brokers).max(1);
                 }
             }
-            request.validate_only = validate_only;
+            request.validate_only = ends.is_none();
             let response: CreateTopicsResponse = target.ask("createTopics", To::Anyone, &request).await?;
             // Another mirror may have been faster, or the metadata was old.
             let created = response
@@ -266,9 +296,13 @@ impl Survey {
         Ok(outcomes)
     }
 
-    fn creatable(&self, source: &Topic, settings: &Settings) -> CreatableTopic {
+    fn creatable(&self, source: &Topic, settings: &Settings, ends: Option<&Results<Offset>>) -> CreatableTopic {
         let mut configs = source.configs.copied();
-        configs.insert(MIRROR_SOURCE.into(), self.name_of(source));
+        let origin = Origin::new(&self.source_cluster, source.id, &self.source_servers);
+        configs.insert(SOURCE.into(), origin.to_string());
+        let end = |partition| ends?.get(&partition)?.as_ref().ok().copied();
+        let first_ends = source.partitions().map(|partition| end(partition).unwrap_or(0));
+        configs.insert(FIRST_ENDS.into(), format_first_ends(first_ends));
         CreatableTopic {
             name: source.name.as_str().into(),
             num_partitions: source.partition_count,
@@ -289,11 +323,10 @@ fn outcome(topic: &str, code: i16, message: &Option<CompactString>) -> (String, 
     (topic.to_owned(), ClientError::check(code, message.as_deref()))
 }
 
-/// Sets configs by topic and key. `None` deletes a key.
-pub(crate) async fn alter_configs(
-    client: &mut Client,
-    changes: &BTreeMap<String, BTreeMap<String, Option<String>>>,
-) -> Result<Outcomes, ClientError> {
+/// New values by topic and key. `None` deletes a key.
+pub(crate) type Changes = BTreeMap<String, BTreeMap<String, Option<String>>>;
+
+pub(crate) async fn alter_configs(client: &mut Client, changes: &Changes) -> Result<Outcomes, ClientError> {
     let resources = changes.iter().map(|(topic, changes)| AlterConfigsResource {
         resource_type: TOPIC,
         resource_name: topic.into(),

@@ -7,7 +7,7 @@ use crate::cluster::{HAS_SMALL_RESPONSES, brokers, nodes};
 use crate::configs::{TOPIC, delete_config, set_config};
 use crate::fault_model::Row;
 use crate::faults::Faults;
-use crate::mirror::{Mirrored, SourceLog};
+use crate::mirror::{Mirrored, SOURCE, SourceLog};
 use crate::quorum_checks::QuorumChecks;
 use crate::readers::{earliest, read_all};
 use crate::replicas;
@@ -15,6 +15,7 @@ use crate::run::{supervise, write_back};
 use crate::scenarios::{CLUSTER, Scenario, Stage, TIMEOUT, scenario};
 use crate::topics::{self, Keeping, MIRRORED, Partition};
 use crate::writers::{batch, produced};
+use ottla_config::mirror;
 use ottla_messages::produce_request::PartitionProduceData;
 use ottla_records::BatchSpec;
 use ottla_system::simulated::hosts::HostId;
@@ -209,7 +210,15 @@ async fn judge_and_promote(stage: &Stage, topics: &Topics) {
         expect_refusal(stage, partition, "a producer", answer.map(|answer| answer.error_code));
     }
     for topic in MIRRORED {
-        delete_config(topic.name, "ottla.mirror.source").await;
+        set_config(
+            TOPIC,
+            topic.name,
+            mirror::SOURCE,
+            &format!("{}{SOURCE}", mirror::PROMOTING),
+        )
+        .await;
+        set_config(TOPIC, topic.name, mirror::PROMOTED, SOURCE).await;
+        delete_config(topic.name, mirror::SOURCE).await;
     }
     // The tool waits until all brokers know.
     sleep(Duration::from_secs(1)).await;

@@ -53,8 +53,12 @@ keys! { TOPIC:
         "Shortest time that a record stays uncompacted.";
     "min.insync.replicas" Int = "1", AtLeast(1), Medium, From(&[("min.insync.replicas", 1)]),
         "In-sync replicas that acks=all needs.";
+    "ottla.mirror.first.ends" String = null, Any, Internal, Own,
+        "Where the partitions of the source ended when this mirror was created. Set by ottla mirror.";
+    "ottla.mirror.promoted" String = null, Any, Internal, Own,
+        "The topic of which this one was a mirror, and how many offsets were copied. Set by ottla mirror and ottla restore.";
     "ottla.mirror.source" String = null, Any, Internal, Own,
-        "The topic of which this one is a mirror. While it is set, only ottla mirror can write.";
+        "The topic of which this one is a mirror. While it is set, only ottla mirror or ottla restore can write.";
     "preallocate" Boolean = "false", Any, Medium, From(&[("log.preallocate", 1)]),
         "Whether a new segment file gets its full size at once.";
     "remote.copy.lag.bytes" Long = "-1", AtLeast(-1), Newer, From(&[("log.remote.copy.lag.bytes", 1)]),

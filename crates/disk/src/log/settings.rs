@@ -42,6 +42,8 @@ pub struct LogSettings {
     pub min_insync_replicas: usize,
     pub unclean_leader_election: bool,
     pub mirror_source: Option<String>,
+    /// Whether the topic is compacted, or was mirrored or restored.
+    pub may_have_empty_batches: bool,
 }
 
 /// How a log uses remote storage.
@@ -92,6 +94,7 @@ impl Default for LogSettings {
             min_insync_replicas: 1,
             unclean_leader_election: false,
             mirror_source: None,
+            may_have_empty_batches: false,
         }
     }
 }
@@ -105,6 +108,7 @@ impl LogSettings {
         let message = match (self.mirror_source.as_deref(), named) {
             (own, named) if own == named => return Ok(()),
             (None, _) => "The topic is not a mirror any more.",
+            (Some(ottla_config::mirror::RESTORE), _) => "The topic is read-only until `ottla restore` has finished.",
             (_, None) => "The topic is a read-only mirror until `ottla mirror promote` has run.",
             _ => "The topic is being promoted, or mirrors another topic.",
         };

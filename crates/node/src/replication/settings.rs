@@ -45,6 +45,7 @@ pub fn log_settings(topic: &TopicConfig, broker: &BrokerConfig) -> LogSettings {
         min_insync_replicas: unsigned(topic.min_insync_replicas) as usize,
         unclean_leader_election: topic.unclean_leader_election,
         mirror_source: topic.mirror_source.clone(),
+        may_have_empty_batches: topic.compact || topic.mirror_source.is_some() || topic.is_promoted,
     }
 }
 

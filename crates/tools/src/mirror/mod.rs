@@ -10,14 +10,16 @@ use crate::usage::{Example, examples};
 use crate::{Bootstrap, connect, print_error, print_line, properties, run_to_end, schemas};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, value_parser};
+use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{Client, diagnostics};
 use ottla_config::Properties;
 use ottla_mirror::check::Check;
 use ottla_mirror::compare::Comparison;
 use ottla_mirror::leaders::Leaders;
+use ottla_mirror::promote::ReadOnlyTopic;
 use ottla_mirror::run::Mirror;
-use ottla_mirror::status::Status;
-use ottla_mirror::topics::{Pair, Survey};
+use ottla_mirror::status::{Status, left_behind};
+use ottla_mirror::topics::{NO_TOPIC, Pair, Survey};
 use ottla_mirror::{Messages, RateLimit, Settings, metrics, promote};
 use ottla_system::{self as system, SocketOptions, Tasks};
 use ottla_text::java_regex;
@@ -84,7 +86,7 @@ fn common_options() -> [Arg; 12] {
         ),
         pattern("topics", "The topics; it must match the whole name").default_value(".*"),
         pattern("exclude", "Topics to leave out"),
-        pattern("groups", "The groups whose offsets are copied").default_value(".*"),
+        pattern("groups", "The groups whose offsets are copied; '' for none").default_value(".*"),
         option(
             "replication-factor",
             "N",
@@ -142,10 +144,7 @@ pub fn run(arguments: &[OsString]) -> ExitCode {
         let (source, target) = (&mut Leaders::new(source), &mut Leaders::new(target));
         match name {
             "check" => check(options, Check::new(source, target, &settings).await?),
-            "status" => report::status(
-                &Status::new(source, target, &settings).await?,
-                text(options, "output") == Some("json"),
-            ),
+            "status" => status(options, source, target, &settings).await,
             _ => verify(source, target, &settings).await,
         }
     })
@@ -190,7 +189,11 @@ fn settings(options: &ArgMatches) -> Result<Settings, ToolExit> {
     Ok(Settings {
         topics: pattern("topics")?,
         excluded_topics: options.get_one("exclude").cloned(),
-        groups: pattern("groups")?,
+        groups: Some(pattern("groups")?).filter(|_| {
+            options
+                .get_raw("groups")
+                .is_some_and(|mut text| text.all(|text| !text.is_empty()))
+        }),
         replication_factor: options.get_one("replication-factor").copied(),
         copies_acls: options.get_flag("acls"),
         copy_schemas,
@@ -210,6 +213,36 @@ fn check(options: &ArgMatches, mut check: Check) -> Result<(), ToolExit> {
         }
     }
     report::check(&check)
+}
+
+async fn status(
+    options: &ArgMatches,
+    source: &mut Leaders,
+    target: &mut Leaders,
+    settings: &Settings,
+) -> Result<(), ToolExit> {
+    let mut status = Status::new(source, target, settings).await?;
+    status.add_groups(source, target, settings).await?;
+    let shown = report::status(&status, text(options, "output") == Some("json"));
+    require_all_records(&status, source, target).await?;
+    shown
+}
+
+/// Fails unless the target has got all that the source had at the time of this status.
+async fn require_all_records(status: &Status, source: &mut Leaders, target: &mut Leaders) -> Result<(), ToolExit> {
+    let mut problems = left_behind(source, &status.survey).await?;
+    problems.extend(status.survey.pairs.is_empty().then(|| NO_TOPIC.into()));
+    let missing = status.missing(target).await;
+    problems.extend((missing > 0).then(|| format!("{missing} offset(s) are not copied yet.")));
+    fail_with(&problems)
+}
+
+fn fail_with(problems: &[String]) -> Result<(), ToolExit> {
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(ToolExit::failed(problems.join("\n")))
+    }
 }
 
 async fn copy(options: &ArgMatches, source: Client, target: Client, settings: Arc<Settings>) -> Result<(), ToolExit> {
@@ -245,15 +278,34 @@ fn serve_metrics(options: &ArgMatches, mirror: &Mirror) -> Result<Tasks<()>, Too
 
 async fn promote(options: &ArgMatches, target: Client, settings: Arc<Settings>) -> Result<(), ToolExit> {
     let mut target = Leaders::new(target);
-    let topics = if options.get_flag("force") {
-        promote::mirrors(&mut target, &settings).await?
-    } else {
-        let source = client(options, "from", "from-config")?;
-        let mirror = Mirror::start(source, target.client.another(), settings.clone()).await?;
-        let mut display = Display::new();
-        promote::catch_up(mirror, |progress, obstacle| display.show(progress, Some(obstacle))).await?
+    let source = text(options, "from").map(|_| client(options, "from", "from-config"));
+    let source = source.transpose()?;
+    let Some(mut source) = source
+        .as_ref()
+        .filter(|_| !options.get_flag("force"))
+        .map(Client::another)
+    else {
+        let from = source.as_ref().map(|source| source.settings().bootstrap.as_slice());
+        let topics = promote::mirrors(&mut target, from, &settings).await?;
+        return make_writable(options, &mut target, &topics).await;
     };
-    let promoted = promote::promote(&mut target, &topics, &settings).await;
+    let mirror = Mirror::start(source.another(), target.client.another(), settings.clone()).await?;
+    let mut display = Display::new();
+    let topics = promote::catch_up(mirror, |progress, obstacle| display.show(progress, Some(obstacle))).await?;
+    make_writable(options, &mut target, &topics).await?;
+    // A producer may have written after the last look, or since an earlier promotion.
+    let survey = Survey::new(&mut source, &mut target.client, &settings).await?;
+    fail_with(&left_behind(&mut Leaders::new(source), &survey).await?)
+}
+
+async fn make_writable(options: &ArgMatches, target: &mut Leaders, topics: &[ReadOnlyTopic]) -> Result<(), ToolExit> {
+    let report = |partition: &TopicPartition, producer, first| {
+        print_error(format_args!(
+            "{partition}: aborting the transaction of the source's producer {producer} that began at offset {first}. \
+             It may be committed in other partitions."
+        ));
+    };
+    let promoted = promote::promote(target, topics, report).await;
     promoted
         .map_err(|failure| ToolExit::failed(format!("{failure}\nRun the command again to finish the promotion.")))?;
     topics
@@ -279,15 +331,16 @@ async fn promote(options: &ArgMatches, target: Client, settings: Arc<Settings>) 
 }
 
 async fn verify(source: &mut Leaders, target: &mut Leaders, settings: &Settings) -> Result<(), ToolExit> {
-    let survey = Survey::new(&mut source.client, &mut target.client, settings).await?;
+    let status = Status::new(source, target, settings).await?;
+    let is_complete = require_all_records(&status, source, target).await;
     let (mut compared, mut different) = (0, 0);
-    for (name, pair) in &survey.pairs {
+    for (name, pair) in &status.survey.pairs {
         let (topic, count) = match pair {
             Pair::Mirrored { source, target } => (source, target.partition_count),
             Pair::New { source } => (source, 0),
             other => {
                 print_line(format!("{name}: {}", report::why_not_copied(other)));
-                different += usize::from(matches!(other, Pair::Stopped(_)));
+                different += usize::from(report::is_problem(other));
                 continue;
             }
         };
@@ -301,7 +354,7 @@ async fn verify(source: &mut Leaders, target: &mut Leaders, settings: &Settings)
                 partition,
                 is_compacted,
             };
-            let result = if partition.index < count {
+            let result = if partition.index < count && !status.partitions[partition].begins_later() {
                 comparison
                     .run(0)
                     .await
@@ -318,12 +371,11 @@ async fn verify(source: &mut Leaders, target: &mut Leaders, settings: &Settings)
         }
     }
     match (compared, different) {
-        (0, 0) => Err(ToolExit::failed("No chosen topic is a mirror.")),
-        (_, 0) => Err(ToolExit::told(format!(
-            "All {compared} partition(s) are equal, as far as they are copied."
-        ))),
-        _ => Err(ToolExit::failed(format!(
+        (_, 1..) => Err(ToolExit::failed(format!(
             "{different} partition(s) or topic(s) differ, or could not be compared."
         ))),
+        _ if is_complete.is_err() => is_complete,
+        (0, _) => Err(ToolExit::failed("No chosen topic is a mirror.")),
+        _ => Err(ToolExit::told(format!("All {compared} partition(s) are equal."))),
     }
 }

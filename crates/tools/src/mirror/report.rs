@@ -65,7 +65,7 @@ pub fn status(status: &Status, as_json: bool) -> Result<(), ToolExit> {
             .iter()
             .for_each(|(name, pair)| print_line(format!("{name}: {}", why_not_copied(pair))));
     }
-    let has_problem = others.iter().any(|(_, pair)| matches!(pair, Pair::Stopped(_)))
+    let has_problem = others.iter().any(|(_, pair)| is_problem(pair))
         || status.partitions.values().any(|partition| partition.problem.is_some())
         || status
             .groups
@@ -160,10 +160,15 @@ fn describe(group: &Group) -> (&'static str, String) {
     (word, format!("{word}: {text}"))
 }
 
+pub fn is_problem(pair: &Pair) -> bool {
+    matches!(pair, Pair::Stopped(_) | Pair::Promoting { .. })
+}
+
 pub fn why_not_copied(pair: &Pair) -> &str {
     match pair {
         Pair::Stopped(reason) => reason,
-        Pair::Promoting { .. } => "Its promotion has begun.",
+        Pair::Promoting { .. } => "Its promotion has begun. If that was interrupted, promote it again.",
+        Pair::Promoted { .. } => "It was promoted, so it is not copied any more.",
         _ => "It is not copied, because the target writes it itself.",
     }
 }

@@ -1,7 +1,8 @@
 //! `ottla restore`: brings the tiered records of a topic into a cluster, at the same offsets. It only reads the store.
 //!
 //! `source` decides what is restored, and `topic` creates the topic. `partition` checks what each partition has,
-//! and sends the rest. The tool keeps no state, so running it again resumes. It writes as `ottla mirror` does.
+//! and sends the rest. The tool keeps no state, so running it again resumes. It writes as `ottla mirror` does, and
+//! the topic is read-only meanwhile.
 
 mod partition;
 mod source;
@@ -14,11 +15,13 @@ use crate::{Bootstrap, connect, print_line, progress, run_to_end};
 use clap::{ArgAction, ArgMatches, Command, value_parser};
 use ottla_client::client::Client;
 use ottla_client::client::partitions::TopicPartition;
+use ottla_config::mirror::{PROMOTING, RESTORE};
 use ottla_mirror::calls::{TargetTopic, check_support};
 use ottla_mirror::leaders::Leaders;
+use ottla_mirror::promote::{ReadOnlyTopic, promote, set_sources};
 use ottla_system::{Instant, Tasks};
 use ottla_tier::store::StoreError;
-use ottla_types::{Offset, PartitionId};
+use ottla_types::{Offset, PartitionId, Uuid};
 use partition::{PartitionRestore, Sent};
 use std::ffi::OsString;
 use std::ops::Range;
@@ -98,6 +101,7 @@ async fn restore(options: &ArgMatches) -> Result<(), ToolExit> {
     let client = &mut connect(&Bootstrap::Brokers(servers), text(options, "command-config"))?;
     let name = text(options, "new-name").or(text(options, "topic")).unwrap_or_default();
     check_support(client, name, "A restore").await?;
+    topic::check_may_alter(client, name).await?;
     let existing = topic::find(client, name).await?;
     let source = source::find(options, existing.as_ref().map(|topic| topic.topic_id)).await?;
     let mut histories = source::histories(&source, options).await?;
@@ -114,26 +118,50 @@ async fn restore(options: &ArgMatches) -> Result<(), ToolExit> {
         Some(topic) => topic.topic_id,
         None => topic::create(client, name, count, options).await?,
     };
+    let topic = read_only(name, id, count, RESTORE);
     // All partitions are checked before any is written.
     let (mut leaders, storage, mut restores) = (Leaders::new(client.another()), Arc::new(source.storage), Vec::new());
     for index in 0..count {
         let restore = PartitionRestore {
             target: TopicPartition::new(name, index),
-            topic: TargetTopic {
-                id,
-                mirror_source: None,
-            },
+            topic: topic.target.clone(),
             storage: storage.clone(),
             pieces: histories.remove(&index).unwrap_or_default(),
         };
         restores.push((restore.resume_offset(&mut leaders).await?, restore));
     }
     if existing.is_some() {
-        topic::check_configs(client, name, options).await?;
+        let closing = format!("{PROMOTING}{RESTORE}");
+        if topic::check_configs(client, name, options).await?.as_ref() == Some(&closing) {
+            // An earlier run was interrupted in its last step.
+            promote(&mut leaders, &[read_only(name, id, count, &closing)], |_, _, _| {}).await?;
+        }
+        set_sources(&mut leaders, std::slice::from_ref(&topic)).await?;
     }
-    run_all(client, restores).await?;
+    let finishing = async {
+        run_all(client, restores).await?;
+        Ok(promote(&mut leaders, &[topic], |_, _, _| {}).await?)
+    };
+    finishing.await.map_err(|failure: ToolExit| {
+        ToolExit::failed(format!(
+            "{}\nThe topic is read-only until a restore has finished. To use it as it is, run `ottla mirror promote \
+             --force --topics {name}`.",
+            failure.into_text()
+        ))
+    })?;
     print_line(format!("Restored topic {name}."));
     Ok(())
+}
+
+fn read_only(name: &str, id: Uuid, partition_count: i32, source: &str) -> ReadOnlyTopic {
+    ReadOnlyTopic {
+        name: name.into(),
+        partition_count,
+        target: TargetTopic {
+            id,
+            mirror_source: Some(source.into()),
+        },
+    }
 }
 
 /// Restores several partitions at once, each from the offset that comes with it.

@@ -57,9 +57,10 @@ impl PartitionRestore {
             .await?;
         let stored = stored.and_then(|batch| BatchHeader::parse(&batch));
         let own = leaders.ask_one(&self.target, ReadHeader(last)).await?;
-        // The empty batch that covers a gap begins where the read does.
+        // The empty batch that covers a gap begins where the read does. A fetch may skip it if markers follow.
+        let is_gap = own.count == 0 || own.base_offset > last;
         let is_same = |stored: BatchHeader| {
-            (stored.base_offset, stored.crc) == (own.base_offset, own.crc) || (stored.count, own.count) == (0, 0)
+            (stored.base_offset, stored.crc) == (own.base_offset, own.crc) || (stored.count == 0 && is_gap)
         };
         if !stored.is_some_and(is_same) {
             return Ok(false);

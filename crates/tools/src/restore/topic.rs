@@ -1,12 +1,15 @@
 //! Creates the topic, or checks that an existing one would keep the records.
 
+use crate::config_requests::{self, TOPIC, alter_request, config_change};
 use crate::exit::ToolExit;
 use crate::{print_line, topic_configs};
 use clap::ArgMatches;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
+use ottla_config::mirror::{RESTORE, SOURCE};
 use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use ottla_messages::create_topics_response::CreateTopicsResponse;
+use ottla_messages::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
 use ottla_messages::metadata_response::MetadataResponseTopic;
 use ottla_types::{ErrorCode, Uuid};
 use std::collections::BTreeMap;
@@ -32,6 +35,20 @@ pub async fn find(client: &mut Client, name: &str) -> Result<Option<MetadataResp
     topic
         .map(|topic| ClientError::check(topic.error_code, None).map(|()| topic))
         .transpose()
+}
+
+/// Without this right, the topic could not be made writable at the end.
+pub async fn check_may_alter(client: &mut Client, name: &str) -> Result<(), ToolExit> {
+    let request = IncrementalAlterConfigsRequest {
+        validate_only: true,
+        ..alter_request(vec![config_change(TOPIC, name, &[])])
+    };
+    let answer = client.ask("incrementalAlterConfigs", To::Anyone, &request).await?;
+    if config_requests::check_configs(answer).is_err_and(|failure| failure.is_denied()) {
+        let message = format!("A restore needs the permission AlterConfigs on the topic {name}.");
+        return Err(ToolExit::failed(message));
+    }
+    Ok(())
 }
 
 /// Returns the id of the new topic.
@@ -80,12 +97,15 @@ pub async fn create(
 }
 
 async fn create_with(client: &mut Client, mut topic: CreatableTopic, configs: &Configs) -> Result<Uuid, ClientError> {
-    topic
-        .configs
-        .extend(configs.iter().map(|(key, value)| CreatableTopicConfig {
-            name: key.into(),
-            value: Some(value.into()),
-        }));
+    let configs = configs.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+    topic.configs.extend(
+        configs
+            .chain([(SOURCE, RESTORE)])
+            .map(|(key, value)| CreatableTopicConfig {
+                name: key.into(),
+                value: Some(value.into()),
+            }),
+    );
     let request = CreateTopicsRequest {
         topics: vec![topic],
         ..CreateTopicsRequest::default()
@@ -95,14 +115,18 @@ async fn create_with(client: &mut Client, mut topic: CreatableTopic, configs: &C
     ClientError::check(topic.error_code, topic.error_message.as_deref()).map(|()| topic.topic_id)
 }
 
-pub async fn check_configs(client: &mut Client, name: &str, options: &ArgMatches) -> Result<(), ToolExit> {
-    let wanted = wanted_configs(options);
+/// Returns the topic's mirror source.
+pub async fn check_configs(client: &mut Client, name: &str, options: &ArgMatches) -> Result<Option<String>, ToolExit> {
+    let (wanted, mut source) = (wanted_configs(options), None);
     for config in topic_configs::configs(client, &[name])
         .await?
         .iter()
         .flat_map(|topic| &topic.configs)
     {
         let (key, value) = (config.name.as_str(), config.value.as_deref().unwrap_or_default());
+        if key == SOURCE {
+            source = config.value.as_deref().map(str::to_owned);
+        }
         if let Some((_, safe)) = KEEP_ALL.iter().find(|(known, _)| *known == key)
             && value != *safe
             && value != wanted[key]
@@ -116,7 +140,7 @@ pub async fn check_configs(client: &mut Client, name: &str, options: &ArgMatches
     print_line(format!(
         "The topic {name} exists, and keeps its partitions, replicas and configs."
     ));
-    Ok(())
+    Ok(source)
 }
 
 fn wanted_configs(options: &ArgMatches) -> Configs {

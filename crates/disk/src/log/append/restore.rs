@@ -14,8 +14,8 @@ use ottla_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use std::ops::Range;
 
 impl Log {
-    /// The batches must continue the log, unless it was never written. Those that it has already are skipped, so that a
-    /// request can be repeated. Only their leader epoch changes. Without batches, this only tells where the log ends.
+    /// The batches must continue the log, unless it is empty. Those that it has already are skipped, so that a request
+    /// can be repeated. Only their leader epoch changes. Without batches, this only tells where the log ends.
     pub fn append_restored(
         &self,
         records: &[u8],
@@ -28,9 +28,13 @@ impl Log {
         self.usable()?;
         let settings = self.settings();
         settings.check_mirror_source(mirror_source)?;
+        if mirror_source.is_none() && offsets.is_some() {
+            let message = "Only a topic that is being mirrored or restored takes records with their own offsets.";
+            return Err(Rejection::new(ErrorCode::PolicyViolation, message));
+        }
         self.check_room(SpaceUse::NewRecords)?;
         let offsets = offsets.unwrap_or(self.end_offset()..self.end_offset());
-        if self.end_offset() == 0 && offsets.start > 0 {
+        if self.log_start() == self.end_offset() && offsets.start > self.end_offset() {
             self.guarded(self.start_over(writer, offsets.start, now).map_err(half_done))?;
         }
         let duplicate = offsets.end <= self.end_offset();

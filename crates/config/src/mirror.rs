@@ -1,0 +1,40 @@
+//! The topic configs in which `ottla mirror` and `ottla restore` keep their state, and how these may change.
+//!
+//! A topic is created with a source. Its promotion puts `PROMOTING` before that, and then replaces it by `PROMOTED`.
+//! Tools that manage topic configs know none of these keys, so the controller refuses all other changes.
+
+use crate::alter::AlteredValue;
+use crate::{ConfigError, Properties};
+
+/// While a topic has this key, only the tool that names its value can write.
+pub const SOURCE: &str = "ottla.mirror.source";
+/// Where the partitions of the source ended when the mirror was created.
+pub const FIRST_ENDS: &str = "ottla.mirror.first.ends";
+/// The former source of a writable topic, and how much of it was copied.
+pub const PROMOTED: &str = "ottla.mirror.promoted";
+
+/// No mirror can write while the source begins with this, and no producer yet.
+pub const PROMOTING: &str = "promoting:";
+/// The source of a topic that is being restored.
+pub const RESTORE: &str = "restore";
+
+pub fn is_state(key: &str) -> bool {
+    key.starts_with("ottla.mirror.")
+}
+
+/// Refuses a change that would end a mirror without a promotion, or make a promoted topic read-only again.
+pub(crate) fn check_change(stored: &Properties, outcomes: &[AlteredValue]) -> Result<(), ConfigError> {
+    let new = |key| Some(outcomes.iter().find(|(name, _)| name == key)?.1.as_deref());
+    let Some(new_source) = new(SOURCE) else {
+        return Ok(());
+    };
+    let is_promoted = new(PROMOTED).map_or(stored.contains_key(PROMOTED), |value| value.is_some());
+    let reason = match (stored.get(SOURCE), new_source) {
+        (None, Some(source)) if is_promoted && source != RESTORE => "The topic was promoted. To mirror it, delete it.",
+        (None, _) => return Ok(()),
+        (Some(old), Some(source)) if source.strip_prefix(PROMOTING) == Some(old) => return Ok(()),
+        (Some(old), None) if old.starts_with(PROMOTING) && is_promoted => return Ok(()),
+        (Some(_), _) => "The topic is a mirror until `ottla mirror promote` has run.",
+    };
+    Err(ConfigError::Refused(format!("{SOURCE} cannot be changed. {reason}")))
+}
