@@ -265,6 +265,36 @@ fn a_first_copy_that_retention_overtakes_begins_later_even_after_a_restart() {
 }
 
 #[test]
+fn doctor_knows_mirrored_transactions_and_nobody_can_abort_them() {
+    let (mut old, mut new) = (Node::start(&[]), Node::start(&[]));
+    old.create("t", &[FOREVER]);
+    let mut producer = Producer::begin(&mut old.client, "p");
+    assert_eq!(producer.send(&mut old.client, 12, "t", 0), (0, 0));
+    let _mirror = Mirror::start(&old, new.broker.port, "");
+    eventually(|| read_all(&mut new.client, "t", 0).ok().filter(|read| read.end == 1));
+
+    let server = format!("--bootstrap-server 127.0.0.1:{}", new.broker.port);
+    let doctor = tool::run(&format!("doctor --min-free-percent 0 {server}"));
+    assert!(
+        doctor.code == Some(0) && doctor.output.contains("mirrored topics"),
+        "{doctor:?}"
+    );
+    let abort = tool::run(&format!(
+        "transactions {server} abort --topic t --partition 0 --start-offset 0"
+    ));
+    assert!(
+        abort.code == Some(1) && abort.errors.contains("The topic is a mirror"),
+        "{abort:?}"
+    );
+    assert_eq!(producer.end(&mut old.client, 5, true), 0);
+    eventually(|| {
+        read_committed(&mut new.client, "t", 0)
+            .ok()
+            .filter(|keys| keys == &["r"])
+    });
+}
+
+#[test]
 fn a_promotion_waits_for_open_transactions_and_a_forced_one_aborts_them() {
     let (mut old, mut new) = (Node::start(&[]), Node::start(&[]));
     let mut producers = ["t", "u"].map(|topic| {

@@ -9,6 +9,7 @@ use ottla_disk::log::AppendOptions;
 pub use ottla_disk::log::{Proof, TxnProducer};
 use ottla_records::build::BatchSpec;
 use ottla_records::control::EndMarker;
+use ottla_records::restored::FIRST_RESTORED_PRODUCER_ID;
 use ottla_records::validate::Rejection;
 use ottla_types::{ErrorCode, LeaderEpoch, ProducerEpoch, ProducerId, Timestamp};
 
@@ -60,8 +61,12 @@ impl Partition {
         epoch: LeaderEpoch,
         now: Timestamp,
     ) -> Result<Option<Uncommitted>, Rejection> {
-        // A mirror has refused all records of this transaction, and a marker would take the offset of a mirrored record.
+        // In a mirror, a marker would take the offset of a mirrored record.
         let log = self.log();
+        if log.settings().mirror_source.is_some() && ending.producer_id >= FIRST_RESTORED_PRODUCER_ID {
+            return Err(Rejection::new(ErrorCode::PolicyViolation, ""));
+        }
+        // A mirror has refused all records of this transaction.
         let is_open = || {
             log.producer(ending.producer_id)
                 .is_some_and(|known| known.txn_first_offset.is_some())

@@ -9,6 +9,7 @@ mod brokers;
 mod cluster;
 mod disks;
 mod integrity;
+mod mirrors;
 mod partitions;
 mod quorum;
 mod report;
@@ -103,8 +104,13 @@ async fn examine(cluster: &Cluster, options: &ArgMatches) -> Vec<Finding> {
         );
         [findings, disks, transactions, balance].concat()
     };
-    let (quorum, on_brokers, partitions) = tokio::join!(quorum::check(cluster), on_brokers, partitions::check(cluster));
-    let mut findings = [quorum, on_brokers, partitions].concat();
+    let (quorum, on_brokers, partitions, mirrors) = tokio::join!(
+        quorum::check(cluster),
+        on_brokers,
+        partitions::check(cluster),
+        mirrors::check(cluster)
+    );
+    let mut findings = [quorum, on_brokers, partitions, mirrors].concat();
     if let Err(failure) = cluster.require_all_topics().await {
         findings.push(Finding::skipped("hidden topics", "Describe on all topics", &failure));
     }

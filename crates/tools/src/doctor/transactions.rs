@@ -4,6 +4,7 @@
 //! open both before and after a moment at which no coordinator lists it, whatever its age.
 
 use crate::doctor::cluster::{Brokers, Cluster, SECOND_LOOK, TRANSACTION_TOPIC};
+use crate::doctor::mirrors;
 use crate::doctor::report::{Finding, require_rights};
 use crate::shell_word;
 use ottla_client::client::failure::ClientError;
@@ -11,8 +12,9 @@ use ottla_client::client::partitions::TopicPartition;
 use ottla_messages::describe_producers_request::{DescribeProducersRequest, TopicRequest};
 use ottla_messages::describe_transactions_request::DescribeTransactionsRequest;
 use ottla_messages::list_transactions_request::ListTransactionsRequest;
+use ottla_records::restored::FIRST_RESTORED_PRODUCER_ID;
 use ottla_types::NodeId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The start offsets of open transactions, by partition and producer id.
 type OpenTransactions = BTreeMap<(TopicPartition, i64), i64>;
@@ -21,7 +23,7 @@ pub async fn check(cluster: &Cluster, brokers: &Brokers) -> Vec<Finding> {
     let hanging = match hanging(cluster, brokers).await {
         Ok(hanging) => hanging,
         Err(failure) => {
-            let rights = "Read on all topics, and Describe on all transactional ids";
+            let rights = "Read on all topics, DescribeConfigs on mirrored ones, and Describe on all transactional ids";
             return vec![Finding::skipped("transactions", rights, &failure)];
         }
     };
@@ -43,6 +45,13 @@ pub async fn check(cluster: &Cluster, brokers: &Brokers) -> Vec<Finding> {
 
 async fn hanging(cluster: &Cluster, brokers: &Brokers) -> Result<OpenTransactions, ClientError> {
     let mut suspects = open(cluster, brokers).await?;
+    // The coordinators of mirrored transactions are in the source.
+    let copied = suspects
+        .keys()
+        .filter(|(_, producer)| *producer >= FIRST_RESTORED_PRODUCER_ID);
+    let copied = BTreeSet::from_iter(copied.map(|(partition, _)| partition.topic.as_str()));
+    let mirrors = mirrors::sources(cluster, copied.into_iter().collect()).await?;
+    suspects.retain(|(partition, _), _| !mirrors.contains_key(&partition.topic));
     remove_coordinated(cluster, brokers, &mut suspects).await?;
     if !suspects.is_empty() {
         // A coordinator that was just moving to another broker may have been missed.

@@ -15,10 +15,15 @@ use ottla_messages::init_producer_id_request::InitProducerIdRequest;
 use ottla_messages::init_producer_id_response::InitProducerIdResponse;
 use ottla_messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
 use ottla_messages::write_txn_markers_response::WriteTxnMarkersResponse;
+use ottla_types::ErrorCode;
 
 /// The error if neither `--start-offset` nor `--producer-id` is given.
 const UNNAMED: &str = "The transaction to abort must be identified either with --start-offset (for brokers on 3.0 or above) or with \
                        --producer-id, --producer-epoch, and --coordinator-epoch (for older brokers)";
+
+/// The response has only an error code.
+const MIRRORED: &str =
+    "The topic is a mirror. Its transaction ends when the source's does, or with `ottla mirror promote`.";
 
 /// The producer whose transaction is to be aborted.
 struct Producer {
@@ -108,7 +113,10 @@ async fn write_marker(client: &mut Client, partition: &TopicPartition, producer:
     let answer: WriteTxnMarkersResponse = client.ask("abortTransaction", To::Node(leader), &request).await?;
     let topics = answer.markers.iter().flat_map(|marker| &marker.topics);
     let mut partitions = topics.flat_map(|topic| &topic.partitions);
-    partitions.try_for_each(|partition| ClientError::check(partition.error_code, None))
+    partitions.try_for_each(|partition| {
+        let is_mirror = partition.error_code == ErrorCode::PolicyViolation.code();
+        ClientError::check(partition.error_code, is_mirror.then_some(MIRRORED))
+    })
 }
 
 /// Ends the transaction of a transactional id: a new producer with the same id fences the old one.
