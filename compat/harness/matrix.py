@@ -4,6 +4,8 @@ A client is a directory in clients/ with one program and one pinned dependency f
 `PROGRAM BOOTSTRAP PREFIX CASE...`, with the replication factor for new topics in REPLICAS. For each case in that order,
 it prints `PASS case`, `FAIL case reason`, or `SKIP case reason` if the library lacks the feature.
 CLIENT_PROPERTIES may name a file with more configuration (for kcat: KCAT_CONFIG).
+
+The further case `read-topic` reads the first partition of TOPIC, and expects RECORDS values that count up from 0.
 """
 
 import re
@@ -16,6 +18,8 @@ from .process import Process
 
 CLIENTS = sorted(program.parent.name for program in COMPAT.glob("clients/*/[Mm]ain*"))
 CASES = re.findall(r"(?m)^[\w-]+", (COMPAT / "clients/cases.txt").read_text())
+LIBRDKAFKA_BUILD = ["cmake", "deb:libcurl4-openssl-dev", "deb:libssl-dev", "deb:libzstd-dev", "deb:zlib1g-dev"]
+NEEDS = {"kcat": ["kcat"], "confluent-kafka-javascript": LIBRDKAFKA_BUILD, "rdkafka-rust": LIBRDKAFKA_BUILD}
 
 
 class Result(NamedTuple):

@@ -15,8 +15,6 @@ from harness.install import build_tools
 from harness.settings import REPLICATED
 from support import require, slow
 
-LIBRDKAFKA_BUILD = ["cmake", "deb:libcurl4-openssl-dev", "deb:libssl-dev", "deb:libzstd-dev", "deb:zlib1g-dev"]
-NEEDS = {"kcat": ["kcat"], "confluent-kafka-javascript": LIBRDKAFKA_BUILD, "rdkafka-rust": LIBRDKAFKA_BUILD}
 PARALLEL_CLIENTS = 5
 
 
@@ -61,7 +59,7 @@ def run_selected(request, make_brokers, replicas):
             selected[test.callspec.params["client"]].append(test.callspec.params["case"])
 
     def run(client):
-        require(*build_tools(COMPAT / "clients" / client), *NEEDS.get(client, []))
+        require(*build_tools(COMPAT / "clients" / client), *matrix.NEEDS.get(client, []))
         return matrix.run(client, bootstrap, selected[client], replicas)
 
     with contextlib.ExitStack() as stack:

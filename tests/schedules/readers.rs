@@ -357,6 +357,7 @@ fn at(offset: i64) -> ReadRequest {
         at_least_one: true,
         upto: FetchIsolation::LastStableOffset,
         any_replica: true,
+        needs_records: false,
         follower: None,
         reports: true,
     }

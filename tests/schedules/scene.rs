@@ -102,6 +102,7 @@ pub fn follower_reads(broker: i32, offset: i64, epoch: i32) -> ReadRequest {
         at_least_one: true,
         upto: FetchIsolation::LogEnd,
         any_replica: false,
+        needs_records: false,
         follower: Some(Follower {
             id: broker,
             broker_epoch: -1,

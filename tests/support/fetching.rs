@@ -139,6 +139,8 @@ impl SessionClient {
                     .follower
                     .map_or(FetchIsolation::HighWatermark, |_| FetchIsolation::LogEnd),
                 any_replica: self.follower.is_none(),
+                needs_records: false,
+                skips_markers: self.follower.is_none(),
                 rack: None,
             },
             max_bytes: 1 << 20,

@@ -222,6 +222,10 @@ const cases = {
     same(await offset(name, -2), 4n)
     same(text(await readAll(name, 6)), numbers(4, 10))
   },
+  'read-topic': async () => {
+    const count = Number(process.env.RECORDS)
+    same(text(await readAll(process.env.TOPIC, count)), numbers(0, count))
+  },
   'delete-topic': async () => {
     const name = await topic('delete-topic')
     await admin.deleteTopics({ topics: [name] })

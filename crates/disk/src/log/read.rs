@@ -23,6 +23,8 @@ pub struct LogSlice {
     pub range: Option<FileRange>,
     /// Base offset of the first batch, which may be below the requested offset.
     pub first_offset: Offset,
+    /// Whether the first batch has no records.
+    begins_empty: bool,
     /// The log's segments at the time of the read; `range` belongs to one of them. Compaction may have replaced them
     /// since. The new segments have these offsets at other positions, and may lack aborted transactions whose records
     /// are still in `range`.
@@ -30,10 +32,11 @@ pub struct LogSlice {
 }
 
 impl LogSlice {
-    fn new(range: Option<FileRange>, first_offset: Offset, segments: Segments) -> LogSlice {
+    fn new(range: Option<FileRange>, first: TailPosition, segments: Segments) -> LogSlice {
         LogSlice {
             range,
-            first_offset,
+            first_offset: first.base_offset,
+            begins_empty: first.batch_end - first.position == HEADER_SIZE as u64,
             segments: Some(segments),
         }
     }
@@ -69,6 +72,53 @@ impl LogSlice {
             Err(SegmentError::Broken { .. }) if !headers.is_empty() => Ok(headers),
             walked => walked.map(|()| headers).map_err(ReadError::from),
         }
+    }
+
+    /// `None` unless all complete batches are empty. Otherwise the offset after them, and after the empty ones that follow
+    /// in their segment.
+    pub fn end_of_empty_batches(&self) -> Result<Option<Offset>, ReadError> {
+        let Some(range) = self.range.as_ref().filter(|_| self.begins_empty) else {
+            return Ok(None);
+        };
+        let Some([segment, ..]) = self.segments_from_source() else {
+            return Ok(None);
+        };
+        let (mut end, limit) = (None, range.position + u64::from(range.length));
+        // Damage ends the walk. The next read reports it.
+        until_broken(
+            segment.walk(range.position, segment.size(), SMALL_WINDOW, |position, header| {
+                if header.count == 0 {
+                    end = Some(header.next_offset());
+                } else if known(position, header).batch_end <= limit {
+                    end = None;
+                }
+                header.count == 0
+            }),
+        )?;
+        Ok(end)
+    }
+
+    /// The parts of the range that remain if each empty batch that follows another one is left out.
+    pub fn without_repeated_empty_batches(&self) -> Result<Vec<FileRange>, ReadError> {
+        let (Some(range), Some([segment, ..])) = (&self.range, self.segments_from_source()) else {
+            return Ok(Vec::new());
+        };
+        let part = |position, end| FileRange {
+            position,
+            length: (end - position) as u32,
+            ..range.clone()
+        };
+        let (mut parts, mut start, mut was_empty) = (Vec::new(), range.position, false);
+        let limit = range.position + u64::from(range.length);
+        until_broken(segment.walk(start, limit, SMALL_WINDOW, |position, header| {
+            if std::mem::replace(&mut was_empty, header.count == 0) && was_empty {
+                parts.extend((start < position).then(|| part(start, position)));
+                start = known(position, header).batch_end;
+            }
+            true
+        }))?;
+        parts.extend((start < limit).then(|| part(start, limit)));
+        Ok(parts)
     }
 
     /// Whether the file has another base offset for the first batch. `Log::read` does not look at the latest batches, whose
@@ -181,6 +231,7 @@ impl Log {
         let nothing = LogSlice {
             range: None,
             first_offset: from,
+            begins_empty: false,
             segments: None,
         };
         let view = self.view(from, up_to);
@@ -225,7 +276,12 @@ impl Log {
     ) -> Result<Option<LogSlice>, ReadError> {
         // A response that is full needs no lookup.
         if (budget.max_bytes as usize) < HEADER_SIZE && !budget.at_least_one {
-            return Ok(Some(LogSlice::new(None, from, self.segments())));
+            return Ok(Some(LogSlice {
+                range: None,
+                first_offset: from,
+                begins_empty: false,
+                segments: Some(self.segments()),
+            }));
         }
         if let (Some(first), Some(limit)) = (view.first, view.limit) {
             let segments = self.segments();
@@ -236,7 +292,7 @@ impl Log {
                     cuts: view.cuts,
                 };
                 let range = wanted.range(&view.segment, first)?;
-                return Ok(Some(LogSlice::new(range, first.base_offset, segments)));
+                return Ok(Some(LogSlice::new(range, first, segments)));
             }
         }
         self.read_by_index(from, up_to, view, budget)
@@ -335,8 +391,8 @@ impl Log {
                 self.position_of(segment, up_to, size)?
             };
             let wanted = ReadLimits { budget, limit, cuts };
-            let range = wanted.range(segment, known(position, &header))?;
-            return Ok(Some(LogSlice::new(range, header.base_offset, segments)));
+            let first = known(position, &header);
+            return Ok(Some(LogSlice::new(wanted.range(segment, first)?, first, segments)));
         }
         Ok(None)
     }
@@ -373,6 +429,14 @@ fn known(position: u64, header: &BatchHeader) -> TailPosition {
         position,
         batch_end: position + size,
         base_offset: header.base_offset,
+    }
+}
+
+/// Accepts a walk that has ended at an incomplete batch.
+fn until_broken(walked: Result<(), SegmentError>) -> io::Result<()> {
+    match walked {
+        Err(SegmentError::Io(error)) => Err(error),
+        Ok(()) | Err(SegmentError::Broken { .. }) => Ok(()),
     }
 }
 

@@ -38,6 +38,8 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+/// The version that the readers of kafka-go send.
+const OF_KAFKA_GO: i16 = 10;
 /// First version whose consumers may read from followers (KIP-392).
 const FIRST_FROM_ANY_REPLICA: i16 = 11;
 /// First version that uses topic ids instead of names (KIP-516).
@@ -216,6 +218,9 @@ async fn read_within_quotas(
             follower: client.follower,
             upto: isolation(request),
             any_replica: is_consumer && cx.prefix.version >= FIRST_FROM_ANY_REPLICA,
+            needs_records: is_consumer && cx.prefix.version == OF_KAFKA_GO,
+            // kafka-go takes a marker for a record, and rskafka fails at it.
+            skips_markers: is_consumer && cx.prefix.version > OF_KAFKA_GO,
             rack: by_rack.then(|| request.rack_id.clone()),
         },
         view: client,

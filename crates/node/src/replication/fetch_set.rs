@@ -55,6 +55,11 @@ pub struct ReadMode {
     pub upto: FetchIsolation,
     /// Whether this broker may serve partitions that it only follows.
     pub any_replica: bool,
+    /// Whether the consumer may be kafka-go. It goes back to offset 1 after a response of empty batches, and panics at two
+    /// of them in a row.
+    pub needs_records: bool,
+    /// Whether it is a consumer that surely passes a transaction marker.
+    pub skips_markers: bool,
     /// Rack of a consumer that should read from a replica in its own rack. `None` if that is not configured.
     pub rack: Option<CompactString>,
 }

@@ -129,6 +129,8 @@ pub struct ReadRequest {
     pub upto: FetchIsolation,
     /// Whether a follower may serve the request, too. Only newer consumers support that (KIP-392).
     pub any_replica: bool,
+    /// See `ReadMode::needs_records`.
+    pub needs_records: bool,
     /// `None` if the reader is a consumer.
     pub follower: Option<Follower>,
     /// `true` at the first attempt to serve the request, `false` when it is repeated after a wait. Only the first one

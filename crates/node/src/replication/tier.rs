@@ -9,6 +9,7 @@ use ottla_disk::log::{CopyLag, Log, TierBoundary, Tiering};
 use ottla_messages::fetch_response::{AbortedTransaction, PartitionData};
 use ottla_messages::writer::Records;
 use ottla_records::validate::Rejection;
+use ottla_records::{Batch, batches};
 use ottla_system::locks::Mutex;
 use ottla_tier::catalog::{Catalog, Listed};
 use ottla_tier::health::{Health, Operation};
@@ -239,7 +240,7 @@ impl Partition {
 
     /// Serves a consumer for which `Partition::read` has failed with OFFSET_MOVED_TO_TIERED_STORAGE.
     pub(super) fn fetch_remote(self: &Arc<Self>, reading: &ReadRequest) -> Poll<Result<PartitionData, ErrorCode>> {
-        let wanted = RemoteRead {
+        let mut wanted = RemoteRead {
             offset: reading.wanted.offset,
             until: Offset::MAX,
             max_bytes: reading.max_bytes,
@@ -247,14 +248,24 @@ impl Partition {
             lists_aborted: reading.upto == FetchIsolation::LastStableOffset,
         };
         let log = self.log();
-        let mut local = reading.clone();
-        (local.wanted.offset, local.wanted.last_fetched_epoch) = (log.local_start(), -1);
-        let Some(RemoteRecords { batches, aborted }) = ready!(self.read_remote(&log, wanted))? else {
-            return match self.read(&local) {
-                Err(ErrorCode::OffsetMovedToTieredStorage) => Poll::Pending,
-                read => Poll::Ready(read),
+        // Like `read_for_consumer`, this reads on until there is a record.
+        let RemoteRecords { mut batches, aborted } = loop {
+            let Some(records) = ready!(self.read_remote(&log, wanted))? else {
+                let mut local = reading.clone();
+                (local.wanted.offset, local.wanted.last_fetched_epoch) = (wanted.offset.max(log.local_start()), -1);
+                return match self.read(&local) {
+                    Err(ErrorCode::OffsetMovedToTieredStorage) => Poll::Pending,
+                    read => Poll::Ready(read),
+                };
             };
+            match end_of_empty_batches(&records.batches) {
+                Some(end) if end < reading.upto.offset_in(&log) => wanted.offset = end,
+                _ => break records,
+            }
         };
+        if reading.needs_records {
+            batches = without_empty_batches(batches);
+        }
         let aborted = aborted.into_iter().map(|transaction| AbortedTransaction {
             producer_id: transaction.producer_id,
             first_offset: transaction.first_offset,
@@ -386,6 +397,24 @@ impl Partition {
             }
         }
     }
+}
+
+/// The offset after these batches, unless one of them has records.
+fn end_of_empty_batches(bytes: &[u8]) -> Option<Offset> {
+    let end = |_, batch: Batch<'_>| (batch.header.count == 0).then(|| Some(batch.header.next_offset()));
+    batches(bytes).try_fold(None, end)?
+}
+
+fn without_empty_batches(bytes: Bytes) -> Bytes {
+    if batches(&bytes).all(|batch| batch.header.count > 0) {
+        return bytes;
+    }
+    let mut kept = Vec::with_capacity(bytes.len());
+    for batch in batches(&bytes).filter(|batch| batch.header.count > 0) {
+        kept.extend_from_slice(&batch.header.to_bytes());
+        kept.extend_from_slice(batch.body);
+    }
+    kept.into()
 }
 
 /// Kafka answers with UNKNOWN_SERVER_ERROR if its store fails.

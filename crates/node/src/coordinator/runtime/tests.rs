@@ -508,6 +508,7 @@ async fn answers_wait_until_all_in_sync_replicas_have_the_records() {
             at_least_one: true,
             upto: FetchIsolation::LogEnd,
             any_replica: false,
+            needs_records: false,
             follower: Some(Follower {
                 id: 2,
                 broker_epoch: -1,

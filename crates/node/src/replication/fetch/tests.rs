@@ -101,6 +101,8 @@ impl World {
                 }),
                 upto: FetchIsolation::LogEnd,
                 any_replica: false,
+                needs_records: false,
+                skips_markers: false,
                 rack: None,
             },
             max_bytes: 1,

@@ -62,11 +62,10 @@ impl Partition {
             answer.diverging_epoch = diverging;
             self.check_role(role)?;
         } else {
-            let range = match reading.follower {
-                Some(follower) => self.read_for_follower(&log, reading, follower, role, end)?,
+            answer.records = Some(Records::Files(match reading.follower {
+                Some(follower) => Vec::from_iter(self.read_for_follower(&log, reading, follower, role, end)?),
                 None => self.read_for_consumer(&log, reading, role, &mut answer)?,
-            };
-            answer.records = Some(Records::Files(range.into_iter().collect()));
+            }));
         }
         if reading.follower.is_some() {
             answer.ottla_leader_log = describe_log(&log, wanted, answer.log_start_offset);
@@ -119,21 +118,32 @@ impl Partition {
             .filter(|end| offset < *end)
     }
 
+    /// Reads on until there is a record. Compaction and mirrors leave empty batches, and several clients never get past
+    /// a response that has nothing else. Those at the end are sent, so that the others reach the end offset.
     fn read_for_consumer(
         &self,
         log: &Log,
         reading: &ReadRequest,
         role: Role,
         answer: &mut PartitionData,
-    ) -> Result<Option<FileRange>, ErrorCode> {
+    ) -> Result<Vec<FileRange>, ErrorCode> {
         let mut offset = reading.wanted.offset;
         loop {
             let read = self.read_at(offset, log, reading, role, answer);
             // Checked afterwards, because a clear may overtake the read.
-            let Some(end) = self.cleared_until(offset) else {
-                return read;
-            };
-            offset = end;
+            if let Some(end) = self.cleared_until(offset) {
+                offset = end;
+                continue;
+            }
+            let (slice, failed) = (read?, move |error| self.read_failed(error, offset));
+            match slice.end_of_empty_batches().map_err(failed)? {
+                Some(end) if offset < end && end < reading.upto.offset_in(log) => offset = end,
+                Some(_) if reading.needs_records => return Ok(Vec::new()),
+                None if reading.needs_records && log.settings().may_have_empty_batches => {
+                    return slice.without_repeated_empty_batches().map_err(failed);
+                }
+                _ => return Ok(Vec::from_iter(slice.range)),
+            }
         }
     }
 
@@ -144,7 +154,7 @@ impl Partition {
         reading: &ReadRequest,
         role: Role,
         answer: &mut PartitionData,
-    ) -> Result<Option<FileRange>, ErrorCode> {
+    ) -> Result<LogSlice, ErrorCode> {
         let upto = reading.upto.offset_in(log);
         let read = || {
             let slice = log.read(offset, reading.max_bytes, reading.at_least_one, upto);
@@ -175,7 +185,7 @@ impl Partition {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
         }
-        Ok(slice.range)
+        Ok(slice)
     }
 
     fn check_may_serve_as_follower(&self, reading: &ReadRequest) -> Result<(), ErrorCode> {
