@@ -18,6 +18,7 @@ pytestmark = pytest.mark.needs("kcat")
 
 QUICK_CLIENTS = ["kafka-go", "kafkajs", "confluent-kafka-python"]
 each_client = pytest.mark.parametrize("client", [c if c in QUICK_CLIENTS else slow(c) for c in matrix.CLIENTS])
+STUCK_ON_KAFKA = ["kafka-go", "kafkajs", "rskafka"]
 COUNT = 100
 VALUES = [str(number) for number in range(COUNT)]
 SETTINGS = {"log.cleaner.backoff.ms": 100, "log.retention.check.interval.ms": 100, "log.initial.task.delay.ms": 100}
@@ -56,9 +57,6 @@ def test_client_that_is_behind_gets_only_the_records_after_a_clear(source, clien
 def test_only_some_clients_read_past_the_gaps_once_kafka_serves_them(on_kafka, client):
     """The guide says so. Kafka sends the empty batches as they are."""
     assert (read(client, on_kafka, "mirrored").status == "PASS") == (client not in STUCK_ON_KAFKA)
-
-
-STUCK_ON_KAFKA = ["kafka-go", "kafkajs"]
 
 
 def read(client, cluster, topic):
