@@ -175,6 +175,7 @@ fn a_tool_that_manages_configs_neither_ends_a_mirror_nor_brings_it_back() {
         ErrorCode::InvalidConfig.code()
     );
     assert_eq!(new.replace_configs("t", &[FOREVER]), 0);
+    assert!(!new.ask("configs --describe --all --topic t").contains("ottla.mirror"));
     new.write("t", "new");
     assert_eq!(
         read_committed(&mut new.client, "t", 0).unwrap(),

@@ -8,7 +8,7 @@ use crate::error::ConfigError;
 use crate::key::{Key, ValueType};
 use crate::reserve::RESERVED_BYTES;
 use crate::values::Values;
-use crate::{LiveConfig, Properties, group, keys, live, topic};
+use crate::{LiveConfig, Properties, group, keys, live, mirror, topic};
 use std::collections::HashSet;
 
 /// Source of a value, with the numbers from DescribeConfigs.
@@ -83,11 +83,13 @@ fn is_sensitive(name: &str, key: Option<&Key>) -> bool {
     key.map_or(name != RESERVED_BYTES, Key::is_sensitive)
 }
 
-/// Keeps only the requested entries. Without any names, all are kept.
+/// Keeps only the requested entries. Without any names, all are kept but the hidden ones.
 pub fn keep_requested(entries: &mut Vec<Entry>, names: Option<&[String]>) {
     if let Some(names) = names.filter(|names| !names.is_empty()) {
         let names: HashSet<&String> = names.iter().collect();
         entries.retain(|entry| names.contains(&entry.name));
+    } else {
+        entries.retain(|entry| !mirror::is_hidden(&entry.name));
     }
 }
 

@@ -22,6 +22,12 @@ pub fn is_state(key: &str) -> bool {
     key.starts_with("ottla.mirror.")
 }
 
+/// DescribeConfigs shows these keys only if a request names them. Otherwise tools would try to remove them, or to copy
+/// them to Kafka, long after the promotion.
+pub(crate) fn is_hidden(key: &str) -> bool {
+    is_state(key) && key != SOURCE
+}
+
 /// Refuses a change that would end a mirror without a promotion, or make a promoted topic read-only again.
 pub(crate) fn check_change(stored: &Properties, outcomes: &[AlteredValue]) -> Result<(), ConfigError> {
     let new = |key| Some(outcomes.iter().find(|(name, _)| name == key)?.1.as_deref());

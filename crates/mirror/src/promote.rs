@@ -197,7 +197,7 @@ pub async fn mirrors(
     from: Option<&[Address]>,
     settings: &Settings,
 ) -> Result<Vec<ReadOnlyTopic>, ClientError> {
-    let (_, topics) = topics::describe(&mut target.client, |name| settings.is_chosen(name)).await?;
+    let (_, topics) = topics::describe_target(&mut target.client, settings).await?;
     let mut copies = Vec::new();
     for topic in topics.into_values() {
         let topic = topic?;

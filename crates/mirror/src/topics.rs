@@ -10,6 +10,7 @@ use compact_str::CompactString;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{Client, To};
+use ottla_config::keys;
 use ottla_config::mirror::{FIRST_ENDS, PROMOTED, PROMOTING, SOURCE};
 use ottla_config::voters::Address;
 use ottla_messages::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
@@ -126,10 +127,10 @@ pub struct Survey {
 
 impl Survey {
     pub async fn new(source: &mut Client, target: &mut Client, settings: &Settings) -> Result<Survey, ClientError> {
-        let (source_cluster, sources) = describe(source, |name| settings.is_chosen(name))
+        let (source_cluster, sources) = describe(source, settings, None)
             .await
             .map_err(|failure| in_the("source", &failure))?;
-        let (target_cluster, mut targets) = describe(target, |name| settings.is_chosen(name))
+        let (target_cluster, mut targets) = describe_target(target, settings)
             .await
             .map_err(|failure| in_the("target", &failure))?;
         if source_cluster == target_cluster && source.known() == target.known() {
@@ -356,17 +357,26 @@ pub(crate) async fn alter_configs(client: &mut Client, changes: &Changes) -> Res
 }
 
 /// The id of a cluster, and its chosen topics. A topic whose configs cannot be read has an error.
-pub(crate) async fn describe(
+type Described = (String, BTreeMap<String, Result<Topic, ClientError>>);
+
+/// The state of a mirror is shown only to a request that names its keys.
+pub(crate) async fn describe_target(client: &mut Client, settings: &Settings) -> Result<Described, ClientError> {
+    let all_keys = keys::topic::TOPIC.iter().map(|key| key.name.into());
+    describe(client, settings, Some(all_keys.collect())).await
+}
+
+async fn describe(
     client: &mut Client,
-    is_chosen: impl Fn(&str) -> bool,
-) -> Result<(String, BTreeMap<String, Result<Topic, ClientError>>), ClientError> {
+    settings: &Settings,
+    keys: Option<Vec<CompactString>>,
+) -> Result<Described, ClientError> {
     let metadata = client.topics("listTopics", None).await?;
     let mut found = BTreeMap::new();
     for topic in metadata.topics {
         let name = String::from(topic.name.unwrap_or_default());
         // Each cluster has its own state of coordinators, and services name their own topics in the same way.
         let is_own = topic.is_internal || name.starts_with("__");
-        if !is_own && !topic.partitions.is_empty() && is_chosen(&name) {
+        if !is_own && !topic.partitions.is_empty() && settings.is_chosen(&name) {
             // A reassignment adds replicas for a while.
             let replicas = topic
                 .partitions
@@ -388,7 +398,7 @@ pub(crate) async fn describe(
         let resources = names.iter().map(|name| DescribeConfigsResource {
             resource_type: TOPIC,
             resource_name: name.into(),
-            configuration_keys: None,
+            configuration_keys: keys.clone(),
         });
         let request = DescribeConfigsRequest {
             resources: resources.collect(),

@@ -54,9 +54,9 @@ keys! { TOPIC:
     "min.insync.replicas" Int = "1", AtLeast(1), Medium, From(&[("min.insync.replicas", 1)]),
         "In-sync replicas that acks=all needs.";
     "ottla.mirror.first.ends" String = null, Any, Internal, Own,
-        "Where the partitions of the source ended when this mirror was created. Set by ottla mirror.";
+        "Where the partitions of the source ended when this mirror was created. Shown only if a request names it.";
     "ottla.mirror.promoted" String = null, Any, Internal, Own,
-        "The topic of which this one was a mirror, and how many offsets were copied. Set by ottla mirror and ottla restore.";
+        "The topic of which this one was a mirror, and how many offsets were copied. Shown only if a request names it.";
     "ottla.mirror.source" String = null, Any, Internal, Own,
         "The topic of which this one is a mirror. While it is set, only ottla mirror or ottla restore can write.";
     "preallocate" Boolean = "false", Any, Medium, From(&[("log.preallocate", 1)]),
