@@ -81,13 +81,14 @@ impl Controller {
         }
     }
 
-    /// `min.insync.replicas`, but at most the number of replicas. Kafka counts those of partition 0, and so may keep no eligible
-    /// replicas for a partition that has more.
+    /// `min.insync.replicas`, but at most the number of replicas from before a reassignment. Kafka counts all replicas
+    /// of partition 0, and so may keep no eligible replicas for a partition that has more.
     pub(super) fn min_isr(&self, topic: &Topic, partition: &Partition) -> usize {
         let own = self.image().topic_value(&topic.name, "min.insync.replicas");
         let own = own.and_then(|value| value.parse::<i32>().ok());
         let configured = own.unwrap_or(self.configuration.topic_defaults.min_insync_replicas);
-        partition.replicas.len().min(usize::try_from(configured).unwrap_or(0))
+        let replicas = partition.original_replica_count().max(1);
+        replicas.min(usize::try_from(configured).unwrap_or(0))
     }
 }
 

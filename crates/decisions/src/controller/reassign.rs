@@ -135,7 +135,7 @@ impl Controller {
         }
         let complete = || partition.isr.iter().chain(&partition.eligible_leaders);
         let left = complete().filter(|id| replicas.contains(id)).count();
-        let needed = self.min_isr(topic, partition).min(replicas.len());
+        let needed = self.min_isr(topic, partition);
         if !unclean_allowed && left < needed.min(complete().count()) {
             return Err(refuse(format!(
                 "Unable to revert partition assignment for {}:{} because fewer than min.insync.replicas copies of its records would be left. \
@@ -388,6 +388,25 @@ mod tests {
         world.fence(1);
         world.fence(2);
         assert_eq!(world.image().partition(topic_id, 1).unwrap().eligible_leaders, [2]);
+    }
+
+    #[test]
+    fn replicas_that_are_being_added_do_not_raise_the_minimum_for_eligible_replicas() {
+        for (before, eligible) in [(&[0][..], &[][..]), (&[0, 1], &[1])] {
+            let mut world = World::with_brokers(3);
+            let topic = world.assigned_topic("a", &[before]);
+            let minimum = ConfigRecord {
+                resource_type: 2,
+                resource_name: "a".into(),
+                name: "min.insync.replicas".into(),
+                value: Some("3".into()),
+            };
+            world.write(vec![minimum.into()]);
+            ask(&mut world, 0, Some(&[0, 1, 2]), true);
+            in_sync(&mut world, topic, 0, &[0, 1]);
+            world.fence(1);
+            assert_eq!(world.image().partition(topic, 0).unwrap().eligible_leaders, eligible);
+        }
     }
 
     #[test]

@@ -179,6 +179,23 @@ impl Partition {
         !self.removing.is_empty() || !self.adding.is_empty()
     }
 
+    /// Number of replicas, without those that a reassignment is adding.
+    pub fn original_replica_count(&self) -> usize {
+        self.replicas.iter().filter(|id| !self.adding.contains(id)).count()
+    }
+
+    /// The most in-sync replicas that the leader requires, however high `min.insync.replicas` is.
+    ///
+    /// Unlike in Kafka, replicas that are being added do not count, so that a move does not block writes. But Kafka's
+    /// controller does count them, and may keep a replica eligible for that reason. No commit must pass such a replica.
+    pub fn max_required_in_sync(&self) -> usize {
+        if self.eligible_leaders.iter().any(|id| self.replicas.contains(id)) {
+            self.replicas.len()
+        } else {
+            self.original_replica_count().max(1)
+        }
+    }
+
     /// Log dir of the replica on `broker`, if that broker has one.
     pub fn directory_of(&self, broker: NodeId) -> Option<Uuid> {
         let at = self.replicas.iter().position(|replica| *replica == broker)?;

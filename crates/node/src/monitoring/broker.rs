@@ -54,7 +54,8 @@ pub fn write(node: &MonitoredNode, exposition: &mut Exposition) {
     let hosted = services.partitions.replicas.all().into_iter().filter_map(|partition| {
         let known = image.partition(partition.topic_id, partition.index);
         let known = known.filter(|_| !partition.is_suspended())?.clone();
-        let min_in_sync = partition.log().settings().min_insync_replicas.min(known.replicas.len());
+        let configured = partition.log().settings().min_insync_replicas;
+        let min_in_sync = configured.min(known.max_required_in_sync());
         Some(Hosted {
             // A leader that waits for its followers before it serves must show as under-replicated.
             leads: partition.is_elected(),

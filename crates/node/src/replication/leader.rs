@@ -36,6 +36,8 @@ pub struct Leader {
     isr: Vec<NodeId>,
     /// Whether the controller may elect a replica outside the ISR without an unclean election.
     has_eligible: bool,
+    /// Limit for `min.insync.replicas`. It comes from the same metadata as the eligible replicas.
+    max_required: usize,
     /// The ISR that was proposed to the controller, until it answers or newer metadata arrives. Each follower keeps the broker epoch
     /// that it had then, so that the controller refuses a repeated request if that broker has restarted and may have lost records.
     proposed: Option<Vec<(NodeId, i64)>>,
@@ -150,6 +152,7 @@ impl Leader {
             partition_epoch: known.partition_epoch,
             isr: known.isr.clone(),
             has_eligible: !known.eligible_leaders.is_empty(),
+            max_required: known.max_required_in_sync(),
             proposed: None,
             followers: Vec::with_capacity(known.replicas.len().saturating_sub(1)),
             own_end: end,
@@ -176,6 +179,7 @@ impl Leader {
         }
         self.isr.clone_from(&known.isr);
         self.has_eligible = !known.eligible_leaders.is_empty();
+        self.max_required = known.max_required_in_sync();
         self.set_followers(known, now);
     }
 
@@ -321,12 +325,12 @@ impl Leader {
         self.isr.len() + joining.count() >= self.needed(limits)
     }
 
-    /// Number of in-sync replicas that are required, but never more than the partition has replicas.
+    /// Number of in-sync replicas that are required.
     fn needed(&self, limits: IsrSettings) -> usize {
         // Eligible replicas must have all committed records. Kafka's controller leaves them in place when it elects one of them,
         // even if `min.insync.replicas` was lowered to 1 meanwhile. It removes them with the next change of the ISR.
         let min = if self.has_eligible && limits.elr_enabled { 2 } else { 0 };
-        limits.min_isr.max(min).min(self.followers.len() + 1)
+        limits.min_isr.max(min).min(self.max_required)
     }
 
     /// Sets the end of the leader's own log, after an append or a flush.

@@ -103,6 +103,32 @@ fn no_record_is_committed_with_fewer_than_min_insync_replicas() {
 }
 
 #[test]
+fn replicas_that_are_being_added_raise_the_minimum_only_while_a_replica_is_eligible() {
+    for (case, min_isr, isr, adding, eligible, commits) in [
+        ("one replica", 2, &[1][..], &[2, 3][..], &[][..], true),
+        ("two replicas", 3, &[1, 2], &[3], &[], true),
+        ("one of two replicas", 3, &[1], &[3], &[], false),
+        ("Kafka's controller", 2, &[1], &[2, 3], &[2], false),
+        ("Kafka's controller", 3, &[1, 3], &[3], &[2], false),
+        ("Kafka keeps a removed replica eligible", 2, &[1], &[2, 3], &[9], true),
+        ("the move has ended", 2, &[1], &[], &[], false),
+    ] {
+        let mut world = World::new(isr);
+        let moving = metadata::Partition {
+            adding: adding.to_vec(),
+            eligible_leaders: eligible.to_vec(),
+            ..known(isr, 1)
+        };
+        world.leader.update(&moving, world.now);
+        let limits = IsrSettings { min_isr, ..TERMS };
+        isr[1..].iter().for_each(|id| assert!(world.fetch(*id, 100).is_ok()));
+        let committed = world.leader.committed(limits, &world.active, world.now);
+        assert_eq!(committed, commits.then_some(100), "{case}");
+        assert_eq!(world.leader.check_enough_in_sync(limits).is_ok(), commits, "{case}");
+    }
+}
+
+#[test]
 fn a_follower_with_all_committed_records_joins_the_isr_and_is_waited_for() {
     let mut world = World::new(&[1, 2]);
     world.fetch(2, 100).unwrap();
