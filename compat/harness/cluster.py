@@ -114,9 +114,9 @@ class Cluster(Client):
         for broker in self.brokers:
             wait_until(lambda: serves(broker), f"{broker} serves", timeout)
 
-    def add_broker(self, kind="ottla"):
+    def add_broker(self, kind="ottla", roles="broker"):
         """Adds a broker with the next id, which the next `start` starts."""
-        self.brokers.append(self._add_node(kind, self.brokers[-1].id + 1, "broker"))
+        self.brokers.append(self._add_node(kind, self.brokers[-1].id + 1, roles))
         self.configure_quorum()
         return self.brokers[-1]
 

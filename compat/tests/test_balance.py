@@ -3,11 +3,12 @@
 import collections
 import json
 import re
+import subprocess
 from signal import SIGINT
 
 import pytest
 
-from harness import KAFKA, Cluster, Kafka, wait_for_value, wait_until
+from harness import KAFKA, Cluster, Kafka, ottla, run, wait_for_value, wait_until
 from harness.batches import encode_batch
 from harness.disks import SmallDisk
 from harness.node import fetch_kafka
@@ -18,6 +19,7 @@ from support.transactions import TOPICS, TRANSACTIONS, assert_exactly_once, star
 # A throttle lets one fetch through before it holds back.
 SMALL_FETCHES = {"replica.fetch.max.bytes": 20_000}
 SLOWLY = "--execute --throttle 1KB"
+NOT_ENOUGH_REPLICAS = 19
 
 
 def fill(cluster, topic, replicas, partitions=1, batches=20, options=""):
@@ -26,6 +28,13 @@ def fill(cluster, topic, replicas, partitions=1, batches=20, options=""):
     leader.create_topic_on(topic, replicas, partitions, options)
     for _ in range(batches):
         leader.write(topic, encode_batch([(None, bytes(20_000))]), partitions)
+
+
+def write_error(cluster, topic):
+    """The error code of a write to partition 0 with acks=all."""
+    data = [dict(name=topic, partition_data=[dict(records=encode_batch([(None, b"record")]))])]
+    [response] = cluster.leader(topic).call("Produce", 3, acks=-1, timeout_ms=50_000, topic_data=data).responses
+    return response.partition_responses[0].error_code
 
 
 def replica_counts(cluster, topic=None):
@@ -58,6 +67,10 @@ def advice(cluster):
 def assert_refused(cluster, command, reason):
     with pytest.raises(RuntimeError, match=f"(?s)status 1:.*{reason}"):
         cluster.tool(command, "--execute")
+
+
+def output_and_errors(cluster, command, **options):
+    return cluster.tool(command, stderr=subprocess.STDOUT, **options)
 
 
 def kill(cluster, id):
@@ -127,6 +140,87 @@ def test_the_replication_factor_changes_and_a_permanent_throttle_stays(enter):
     assert replica_counts(cluster) == {1: 3, 3: 3}
 
 
+def test_a_new_broker_gets_its_part_of_a_small_topic(enter):
+    cluster = enter(Cluster(2))
+    fill(cluster, "large", "1:2", 6, batches=50)
+    fill(cluster, "small", "1:2", 6, batches=1)
+    cluster.create_topic_on("empty", "1:2", 30)
+    cluster.add_broker()
+    cluster.start()
+    plan = json.loads(cluster.tool("balance --output json"))["partitions"]
+    arriving = collections.Counter(move["topic"] for move in plan if 3 in move["replicas"])
+    assert arriving == {"large": 4, "small": 4, "empty": 20}
+
+
+def test_a_lost_rack_is_given_up_if_the_user_asks_for_it(enter):
+    cluster = Cluster(3)
+    for broker, rack in zip(cluster.brokers, "aab"):
+        broker.settings["broker.rack"] = rack
+    fill(enter(cluster), "t", "1:3", batches=1)
+    kill(cluster, 3)
+    assert_refused(cluster, "decommission --broker 3", "fewer racks.*--allow-fewer-racks")
+    cluster.tool("decommission --broker 3 --execute --allow-fewer-racks")
+    assert replica_counts(cluster) == {1: 1, 2: 1}
+
+
+@pytest.mark.parametrize(
+    "controller", ["ottla", pytest.param("kafka", marks=[pytest.mark.slow, pytest.mark.needs("kafka")])]
+)
+def test_topics_with_fewer_replicas_than_the_minimum_accept_writes_while_they_move(controller, enter):
+    settings = {"min.insync.replicas": 3, "offsets.topic.replication.factor": 1, "offsets.topic.num.partitions": 1}
+    cluster = enter(Cluster(3, controller, settings))
+    targets = {"moved": [3], "grown": [1, 2, 3], "pair": [1, 2, 3], "cancelled": [3]}
+    for topic in targets:
+        fill(cluster, topic, "1:2" if topic == "pair" else "1", batches=1)
+    cluster.create_topic_on("__consumer_offsets", "1")
+    offsets = [dict(name="moved", partitions=[dict(partition_index=0, committed_offset=1)])]
+
+    def commit():
+        response = cluster.node(1).call("OffsetCommit", 2, group_id="g", topics=offsets)
+        return response.topics[0].partitions[0].error_code
+
+    wait_for_value(commit, 0)
+    assert "Warning" not in output_and_errors(cluster, "decommission --broker 1")
+    # The copies to a stopped broker last for as long as the test needs.
+    cluster.node(3).stop()
+    for topic, replicas in (targets | {"__consumer_offsets": [3]}).items():
+        cluster.reassign(topic, replicas)
+    wait_for_value(lambda: replica_counts(cluster)[3], 5)
+    cluster.wait_for_isr("grown", [1, 2])
+    assert {topic: write_error(cluster, topic) for topic in targets} == dict.fromkeys(targets, 0)
+    assert commit() == 0
+    assert "partitions under min.insync.replicas" not in advice(cluster)
+
+    cluster.reassign("cancelled", None)
+    cluster.start()
+    wait_for_value(lambda: moves(cluster), [])
+    cluster.wait_until_in_sync()
+    for topic in targets:
+        wait_for_value(lambda: cluster.tool("get-offsets --topic", topic).strip(), f"{topic}:0:2")
+    # The higher minimum applies from now on.
+    cluster.node(3).stop()
+    cluster.wait_for_isr("grown", [1, 2])
+    wait_for_value(lambda: write_error(cluster, "grown"), NOT_ENOUGH_REPLICAS)
+
+
+@pytest.mark.slow
+@pytest.mark.needs("kafka")
+def test_a_move_that_blocks_writes_on_kafka_gets_a_warning_and_no_watcher(enter):
+    cluster = enter(Cluster("kafka ottla", settings={"min.insync.replicas": 2}))
+    cluster.create_topic_on("strict", "1", 4)
+    cluster.create_topic_on("lenient", "1", 4, "--config min.insync.replicas=1")
+    wait_for_value(lambda: write_error(cluster, "strict"), 0)
+    for command in "balance", "balance --topic strict --replication-factor 2", "decommission --broker 1":
+        assert "Warning: this plan blocks writes to strict. " in output_and_errors(cluster, command)
+    with cluster.spawn_tool("balance --watch") as watcher:
+        watcher.wait_for_log("(?s)Not moving strict.*Watching again")
+    assert (replica_counts(cluster, "strict"), replica_counts(cluster, "lenient")) == ({1: 4}, {2: 4})
+    cluster.node(2).stop()
+    cluster.reassign("strict", [2])
+    wait_until(lambda: "partitions under min.insync.replicas" in advice(cluster))
+    wait_for_value(lambda: write_error(cluster, "strict"), NOT_ENOUGH_REPLICAS)
+
+
 @pytest.mark.needs("user-namespaces")
 def test_a_small_disk_is_not_filled(enter):
     cluster = Cluster(2)
@@ -153,6 +247,28 @@ def test_four_nodes_become_three_that_survive_a_failure(enter):
     kill(cluster, 3)
     fill(cluster, "later", "1:2")
     wait_for_value(lambda: advice(cluster).get("lagging quorum voters"), "ottla decommission --broker 3")
+
+
+def test_a_quorum_is_weakened_only_if_the_user_asks_for_it(enter):
+    cluster = enter(Cluster(3, 0))
+    fill(cluster, "t", "3:1", batches=1)
+    with pytest.raises(RuntimeError, match="(?s)status 1:.*from 3 to 2 voters") as refusal:
+        cluster.tool("decommission --broker 3")
+    [add_voter] = re.findall(r"ottla (metadata-quorum .*)", str(refusal.value))
+    assert_refused(cluster, "decommission --broker 3", "--allow-weaker-quorum")
+    assert replica_counts(cluster) == {1: 1, 3: 1}
+    assert "cordoned" not in cluster.tool("balance")
+
+    cluster.remove_broker(cluster.node(3))
+    wait_until(lambda: "lagging quorum voters" in advice(cluster))
+    assert_refused(cluster, "decommission --broker 3", "from 3 to 2 voters")
+    cluster.tool("decommission --broker 3 --execute --allow-weaker-quorum")
+    assert advice(cluster)["only two quorum voters"].endswith("add-controller")
+
+    successor = cluster.add_broker(roles="broker,controller")
+    cluster.start()
+    run(ottla(), add_voter.replace("/etc/ottla/server.properties", str(successor.config_file)))
+    assert "only two quorum voters" not in advice(cluster)
 
 
 def test_a_dead_broker_is_removed_unless_it_has_the_only_copy(enter):

@@ -28,12 +28,14 @@ BLOCK = re.compile(r"(?ms)^```(\w+) ([\w ]+)\n(.*?)^```")
 HTML_LINK = re.compile(r'<(?:a|img|link|script)\b[^>]* (?:href|src)="([^"]*)"')
 PAGES = [str(page.relative_to(ROOT / "docs")) for page in ROOT.glob("docs/**/*.md") if page.name != "SUMMARY.md"]
 GUIDES = [document for document in sorted(ROOT.glob("docs/**/*.md")) if BLOCK.search(document.read_text())]
+GROWING = ROOT / "docs/operate/grow-and-shrink.md"
 # These guides continue after a section of another one, which is tested first.
 PREPARATIONS = {
+    "grow-and-shrink": ("operate/run-a-cluster.md", "Three small files"),
     "security": ("operate/secure-cluster.md", "Certificates"),
     "upgrade": ("operate/run-a-cluster.md", "Three small files"),
 }
-ADDRESSES = {"a": "127.0.21.1", "b": "127.0.21.2", "c": "127.0.21.3"}
+ADDRESSES = {"a": "127.0.21.1", "b": "127.0.21.2", "c": "127.0.21.3", "d": "127.0.21.4"}
 PRINTS_NOTHING = "--under-replicated-partitions"
 # The id that stands for the user `ottla`. Only root can give files to another user.
 SERVICE_USER = os.geteuid() or 54321
@@ -86,9 +88,34 @@ def test_readme_example_prints_what_it_says():
 
 
 @pytest.mark.needs("openssl", "dpkg-deb")
-@pytest.mark.parametrize("guide", GUIDES, ids=lambda guide: guide.stem)
+@pytest.mark.parametrize("guide", [guide for guide in GUIDES if guide != GROWING], ids=lambda guide: guide.stem)
 def test_commands_of_the_guide_work(guide, machines):
-    for language, names, block in BLOCK.findall(preparation_for(guide) + guide.read_text()):
+    follow(preparation_for(guide) + guide.read_text(), machines)
+
+
+@pytest.mark.needs("openssl", "dpkg-deb")
+@pytest.mark.parametrize("old_node", ["running", pytest.param("dead", marks=pytest.mark.slow)])
+def test_cluster_survives_a_kill_after_one_of_three_nodes_is_replaced(old_node, machines):
+    follow(preparation_for(GROWING), machines)
+    topic = "--bootstrap-server d.example:9092 --topic orders"
+    machines["a"].run_block("""ottla topics --bootstrap-server a.example:9092 --topic orders --create --partitions 3
+echo first | ottla console-producer --bootstrap-server a.example:9092 --topic orders""")
+    steps = GROWING.read_text()
+    if old_node == "dead":
+        machines["c"].kill()
+        steps = steps.replace("```sh c\n", "```\n")
+    follow(steps, machines)
+    machines["d"].run_block("ottla doctor --bootstrap-server d.example:9092 --min-free-percent 0  # soon")
+    machines["a"].kill()
+    machines[
+        "d"
+    ].run_block(f"""ottla topics --bootstrap-server d.example:9092 --topic later --create --replica-assignment 2:4
+printf 'second\\nthird\\n' | ottla console-producer {topic} --sync
+ottla console-consumer {topic} --from-beginning --max-messages 3  # prints: first""")
+
+
+def follow(text, machines):
+    for language, names, block in BLOCK.findall(text):
         targets = [machines[name] for name in names.removesuffix(" client").split()]
         if language == "properties":
             for machine in targets:
@@ -160,7 +187,8 @@ class Machine(Process):
         for name, address in ADDRESSES.items():
             text = text.replace(f"{name}.example:/var/lib/ottla", f"{self.dir.parent / name}/data")
             text = text.replace(f"{name}.example:~", str(self.dir.parent / name))
-            text = text.replace(f"DNS:{name}.example", f"IP:{address}").replace(f"{name}.example", address)
+            text = text.replace(f"DNS:{name}.example", f"IP:{address}")
+            text = re.sub(rf"\b{name}\.example", address, text)
         text = text.replace(":9092", f":{self.port}").replace(":9093", f":{self.port + 1}")
         text = text.replace("/var/backups", f"{self.dir}/backups").replace("/mnt/tier", f"{self.dir.parent}/tier")
         return text.replace("/etc/ottla", f"{self.dir}/etc").replace("/var/lib/ottla", f"{self.dir}/data")
@@ -173,7 +201,7 @@ class Machine(Process):
             print(f"{self}: {command}")
             if re.fullmatch("systemctl (start|enable --now( --no-block)?) ottla", command):
                 self.start_service()
-            elif command == "systemctl stop ottla":
+            elif re.fullmatch("systemctl (stop|disable --now) ottla", command):
                 if self.is_running():
                     self.stop()
             elif command.endswith(" &"):
@@ -189,8 +217,8 @@ class Machine(Process):
         """Runs the command. Returns its output if it fails or prints something unexpected, and otherwise None."""
         shell = [*self.clean_env, "sh", "-ec", self.localize(command)]
         result = run(shell, cwd=self.dir, umask=0o022, input="", stderr=subprocess.STDOUT, check=False, timeout=120)
-        output = result.stdout
-        is_expected = not output.strip() if PRINTS_NOTHING in command else command.partition(" prints: ")[2] in output
+        output, expected = result.stdout, self.localize(command.partition(" prints: ")[2])
+        is_expected = not output.strip() if PRINTS_NOTHING in command else expected in output
         # Kafka's tool for groups exits with 0 after an error.
         return None if result.returncode == 0 and "\nError: " not in output and is_expected else f"{command}\n{output}"
 

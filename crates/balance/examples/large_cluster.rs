@@ -17,7 +17,15 @@ fn main() {
             BrokerState::Serving
         };
         let (rack, room) = (Some(format!("rack{}", id % 3)), i64::MAX);
-        cluster.brokers.insert(id, Broker { rack, state, room });
+        cluster.brokers.insert(
+            id,
+            Broker {
+                rack,
+                state,
+                room,
+                ..Broker::default()
+            },
+        );
     }
     for number in 0..partitions / 50 {
         let (topic, max_bytes) = (Arc::<str>::from(format!("topic{number:07}")), 1 << rng.u8(10..32));

@@ -12,6 +12,16 @@ pub struct Cluster {
     pub brokers: BTreeMap<NodeId, Broker>,
     /// Sorted by name.
     pub partitions: Vec<Partition>,
+    pub allowed: Allowed,
+}
+
+/// The costs in availability that a plan may have.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Allowed {
+    /// A replica may leave a broker although its partition is then in fewer racks.
+    pub fewer_racks: bool,
+    /// A partition may get a new replica although that blocks its writes during the copy.
+    pub blocked_writes: bool,
 }
 
 /// A broker as a place for replicas.
@@ -21,6 +31,8 @@ pub struct Broker {
     pub state: BrokerState,
     /// The bytes that its disks may still take. With none, it does not even get empty replicas.
     pub room: i64,
+    /// Whether it counts a replica that is still being copied toward `min.insync.replicas`, as Kafka does.
+    pub counts_new_replicas: bool,
 }
 
 /// Only a broker that is `Serving` gets replicas.
@@ -79,6 +91,13 @@ impl Cluster {
 
     pub fn is_moving(&self) -> bool {
         self.moving().next().is_some()
+    }
+
+    /// Whether a new replica would block writes that work now. Any of the replicas may come to lead during the copy.
+    pub fn copy_blocks_writes(&self, partition: &Partition) -> bool {
+        let Partition { replicas, isr, .. } = partition;
+        (replicas.len()..partition.min_isr).contains(&isr.len())
+            && replicas.iter().any(|id| self.brokers[id].counts_new_replicas)
     }
 
     /// The room that each broker has left once the running moves have copied everything.

@@ -11,7 +11,7 @@ mod planner;
 mod quorum;
 mod step;
 
-pub use cluster::{Broker, BrokerState, Cluster, Partition, PartitionName};
+pub use cluster::{Allowed, Broker, BrokerState, Cluster, Partition, PartitionName};
 pub use plan::{Goal, Move, Obstacle, Plan, Reason, Rule, Usage};
 pub use planner::plan;
 pub use quorum::{QuorumRisk, Voter, check_quorum};

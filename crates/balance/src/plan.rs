@@ -64,12 +64,16 @@ pub enum Rule {
     CompleteCopy,
     #[error("its replication factor needs more brokers that run and are not cordoned")]
     EnoughBrokers,
-    #[error("its replicas would be in fewer racks; add a broker to the rack that it would lose")]
+    #[error(
+        "its replicas would be in fewer racks; add a broker to the rack that it would lose, or --allow-fewer-racks"
+    )]
     Racks,
     #[error("no suitable broker has enough free disk space; see --max-disk-percent")]
     Space,
     #[error("it would have fewer replicas than min.insync.replicas, which is {0}")]
     MinIsr(usize),
+    #[error("a broker of Kafka would refuse its writes during the copy; move it with --execute")]
+    BlockedWrites,
 }
 
 /// The load of one broker.

@@ -32,10 +32,19 @@ pub enum QuorumRisk {
          add controllers, or decommission fewer nodes at once."
     )]
     NoMajority { alive: usize, voters: usize },
+    #[error(
+        "The quorum would shrink from {before} to {after} voters, of which {} may fail instead of {}.",
+        tolerated_failures(*after),
+        tolerated_failures(*before)
+    )]
+    Weaker { before: usize, after: usize },
 }
 
 /// A voter is stopped before its removal, because it might otherwise join again by itself. So the others must be a
 /// majority of all present voters.
+///
+/// For the strength of the quorum, a dead voter counts like the others. It may only be stopped, and needs a successor
+/// just as much.
 pub fn check_quorum(voters: &[Voter], leaving: &BTreeSet<NodeId>) -> Result<(), QuorumRisk> {
     let (gone, staying): (Vec<&Voter>, Vec<&Voter>) = voters.iter().partition(|voter| leaving.contains(&voter.id));
     let (alive, voters) = (staying.iter().filter(|voter| voter.is_alive).count(), voters.len());
@@ -43,6 +52,16 @@ pub fn check_quorum(voters: &[Voter], leaving: &BTreeSet<NodeId>) -> Result<(), 
         return Err(QuorumRisk::NoMajority { alive, voters });
     }
     // If it is dead already, moving its replicas makes nothing worse.
-    let fixed = gone.iter().find(|voter| voter.is_static() && voter.is_alive);
-    fixed.map_or(Ok(()), |voter| Err(QuorumRisk::Static(voter.id)))
+    if let Some(fixed) = gone.iter().find(|voter| voter.is_static() && voter.is_alive) {
+        return Err(QuorumRisk::Static(fixed.id));
+    }
+    let after = voters - gone.iter().filter(|voter| !voter.is_static()).count();
+    if tolerated_failures(after) < tolerated_failures(voters) {
+        return Err(QuorumRisk::Weaker { before: voters, after });
+    }
+    Ok(())
+}
+
+fn tolerated_failures(voters: usize) -> usize {
+    voters.saturating_sub(1) / 2
 }

@@ -1,57 +1,59 @@
 //! Evens out bytes and replicas.
 //!
-//! Each move brings one kind of load closer to `TARGET`, and takes no more important one further from it. So the
-//! planner always ends.
+//! Each pass that moves anything brings one kind of load closer to `TARGET`, and takes no more important one further
+//! from it. So the planner always ends.
 
 use crate::loads::{Loads, TARGET, TOLERANCE};
 use crate::plan::Reason;
 use crate::planner::{Draft, Planner};
+use std::cmp::Reverse;
 
 /// A pass over all partitions. Each kind allows moves that the one before it does not.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Pass {
-    /// Like `Direct`, but the brokers take turns, so that a new one gets its part of each topic and of each size.
-    InTurns,
     /// From a broker above its share to one below it, without overshooting. No such move needs a second one.
     Direct,
     /// Any move that helps a broker outside of the tolerance. Few large partitions may leave no other choice.
     Rough,
 }
 
-const PASSES: [Pass; 3] = [Pass::InTurns, Pass::Direct, Pass::Rough];
+const PASSES: [Pass; 2] = [Pass::Direct, Pass::Rough];
 /// Only so many partitions of the largest topics are compared in pairs. More of them fit without exchanges.
 const MAX_EXCHANGED: usize = 100;
 
 impl Pass {
-    /// `turns` counts the load of each broker among the partitions that the pass has seen.
-    fn allows(self, loads: &Loads, (from, to): (usize, usize), amount: i64, turns: &[i64]) -> bool {
+    fn allows(self, loads: &Loads, (from, to): (usize, usize), amount: i64) -> bool {
         let (above, below) = (loads.excess(from), -loads.excess(to));
-        let is_direct = || {
-            let giver_fits = amount <= above || loads.violation(from, -amount, TARGET) == 0;
-            let taker_fits = amount <= below || loads.violation(to, amount, TARGET) == 0;
-            above > 0 && below >= 0 && giver_fits && taker_fits
-        };
         // Otherwise the two brokers would do little more than trade places.
         let is_worthwhile = above + below > amount + amount / 4;
         is_worthwhile
             && match self {
-                Pass::InTurns => turns[from] > turns[to] + 1 && is_direct(),
-                Pass::Direct => is_direct(),
+                Pass::Direct => is_direct(loads, from, to, amount),
                 Pass::Rough => loads.gain(from, to, amount, TOLERANCE) > 0,
             }
             && loads.gain(from, to, amount, TARGET) > 0
     }
 }
 
+fn is_direct(loads: &Loads, from: usize, to: usize, amount: i64) -> bool {
+    let (above, below) = (loads.excess(from), -loads.excess(to));
+    let giver_fits = amount <= above || loads.violation(from, -amount, TARGET) == 0;
+    let taker_fits = amount <= below || loads.violation(to, amount, TARGET) == 0;
+    above > 0 && below >= 0 && giver_fits && taker_fits
+}
+
 impl Planner {
     pub(super) fn even_out_load(&mut self, drafts: &mut [Draft<'_>]) {
-        if !self.bytes.is_within(TOLERANCE) {
+        let has_uneven_bytes = !self.bytes.is_within(TOLERANCE);
+        let has_uneven_replicas = !self.replicas.is_within(TOLERANCE);
+        self.fill_new_brokers(drafts);
+        if has_uneven_bytes {
             for pass in PASSES {
                 self.run_pass(drafts.iter_mut().filter(|draft| draft.weight > 0), pass, Reason::Bytes);
-                while pass != Pass::InTurns && !self.bytes.is_within(TOLERANCE) && self.exchange_one(drafts) {}
+                while !self.bytes.is_within(TOLERANCE) && self.exchange_one(drafts) {}
             }
         }
-        if !self.replicas.is_within(TOLERANCE) {
+        if has_uneven_replicas || !self.replicas.is_within(TOLERANCE) {
             // Empty partitions move for free, and small ones cheaply.
             for is_empty in [true, false] {
                 for pass in PASSES {
@@ -62,20 +64,47 @@ impl Planner {
         }
     }
 
+    /// Gives the brokers that lack replicas their part of each topic. Small topics come first, because the large ones
+    /// could use up the whole share.
+    fn fill_new_brokers(&mut self, drafts: &mut [Draft<'_>]) {
+        let mut new = self.open_brokers();
+        new.retain(|&broker| self.replicas.excess(broker) < 0 && self.replicas.violation(broker, 0, TOLERANCE) > 0);
+        // The replicas of each broker among the partitions that were seen so far.
+        let mut seen = vec![0; self.brokers.len()];
+        for draft in drafts.iter_mut().rev() {
+            draft.replicas.iter().for_each(|broker| seen[*broker] += 1);
+            new.sort_by_key(|broker| seen[*broker]);
+            for &to in &new {
+                let givers = draft.replicas.iter().copied().filter(|&from| {
+                    seen[from] > seen[to] + 1
+                        && is_direct(&self.replicas, from, to, 1)
+                        && (draft.weight == 0 || is_direct(&self.bytes, from, to, draft.weight))
+                        && self.may_move(draft, from, to)
+                });
+                if let Some(from) = givers.max_by_key(|&from| (seen[from], self.bytes.excess(from), Reverse(from))) {
+                    let reason = if draft.weight > 0 {
+                        Reason::Bytes
+                    } else {
+                        Reason::Replicas
+                    };
+                    self.change(draft, Some(from), Some(to), reason);
+                    seen[from] -= 1;
+                    seen[to] += 1;
+                }
+            }
+        }
+    }
+
     fn run_pass<'a, 'b: 'a>(&mut self, drafts: impl Iterator<Item = &'a mut Draft<'b>>, pass: Pass, reason: Reason) {
-        let mut turns = vec![0; self.brokers.len()];
         for draft in drafts {
-            draft.replicas.iter().for_each(|broker| turns[*broker] += 1);
-            while let Some((from, to)) = self.find_move(draft, pass, reason, &turns) {
+            while let Some((from, to)) = self.find_move(draft, pass, reason) {
                 self.change(draft, Some(from), Some(to), reason);
-                turns[from] -= 1;
-                turns[to] += 1;
             }
         }
     }
 
     /// The move of this partition from the heaviest broker to the lightest one that the pass and the rules allow.
-    fn find_move(&self, draft: &Draft<'_>, pass: Pass, reason: Reason, turns: &[i64]) -> Option<(usize, usize)> {
+    fn find_move(&self, draft: &Draft<'_>, pass: Pass, reason: Reason) -> Option<(usize, usize)> {
         let (loads, amount) = if reason == Reason::Bytes {
             (&self.bytes, draft.weight)
         } else {
@@ -93,9 +122,7 @@ impl Planner {
             let targets = loads.lightest.iter().copied();
             let mut targets = targets.take_while(|&to| loads.excess(to) <= 0 && (is_source_off || is_off(to)));
             let to = targets.find(|&to| {
-                pass.allows(loads, (from, to), amount, turns)
-                    && self.may_move(draft, from, to)
-                    && spares_bytes(from, to)
+                pass.allows(loads, (from, to), amount) && self.may_move(draft, from, to) && spares_bytes(from, to)
             });
             Some((from, to?))
         });
@@ -135,5 +162,6 @@ impl Planner {
             && self.keeps_racks(draft, from, to)
             && self.has_room(draft, to)
             && draft.partition.has_complete_leader()
+            && !draft.is_pinned
     }
 }

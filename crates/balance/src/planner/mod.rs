@@ -47,6 +47,8 @@ struct Draft<'a> {
     replicas: Vec<usize>,
     /// Its bytes, or zero if they are negligible.
     weight: i64,
+    /// Whether it must get no new replica, because that would block its writes.
+    is_pinned: bool,
     /// The most important reason of its changes.
     reason: Reason,
 }
@@ -82,6 +84,7 @@ fn drafts(cluster: &Cluster) -> Vec<Draft<'_>> {
                 } else {
                     partition.bytes
                 },
+                is_pinned: !cluster.allowed.blocked_writes && cluster.copy_blocks_writes(partition),
                 reason: Reason::Leaders,
             }
         }));
@@ -94,6 +97,7 @@ struct Planner {
     brokers: Vec<PlannedBroker>,
     bytes: Loads,
     replicas: Loads,
+    allows_fewer_racks: bool,
     /// Number of replicas that were added or removed so far.
     changes: usize,
 }
@@ -126,6 +130,7 @@ impl Planner {
             brokers: brokers.collect(),
             bytes: Loads::default(),
             replicas: Loads::default(),
+            allows_fewer_racks: cluster.allowed.fewer_racks,
             changes: 0,
         }
     }

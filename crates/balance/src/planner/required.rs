@@ -90,10 +90,14 @@ impl Planner {
         if !draft.partition.has_complete_leader() {
             return Err(Rule::CompleteCopy);
         }
+        if draft.is_pinned {
+            return Err(Rule::BlockedWrites);
+        }
         let brokers = self.loads_for(draft).lightest.iter().copied();
         let brokers = brokers.filter(|to| !draft.replicas.contains(to));
         brokers.clone().next().ok_or(Rule::EnoughBrokers)?;
-        let brokers = brokers.filter(|to| from.is_none_or(|from| self.keeps_racks(draft, from, *to)));
+        let brokers =
+            brokers.filter(|to| self.allows_fewer_racks || from.is_none_or(|from| self.keeps_racks(draft, from, *to)));
         brokers.clone().next().ok_or(Rule::Racks)?;
         let mut brokers = brokers.filter(|to| self.has_room(draft, *to));
         let in_further_rack = brokers.clone().find(|to| self.adds_rack(draft, *to, from));

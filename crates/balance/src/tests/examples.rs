@@ -53,6 +53,64 @@ fn a_new_broker_gets_its_part_of_each_topic() {
 }
 
 #[test]
+fn a_new_broker_gets_its_part_of_a_small_topic_beside_large_and_internal_ones() {
+    for (large_topics, small_bytes) in [(1, 0), (1, MB / 50), (1, MB), (40, 0), (40, MB), (40, 100 * MB)] {
+        let mut cluster = brokers("----");
+        for topic in 0..large_topics {
+            (0..4).for_each(|_| cluster.add_three(&format!("large{topic}"), 3, 100 * MB));
+        }
+        for topic in ["__consumer_offsets", "__transaction_state"] {
+            (0..17).for_each(|_| cluster.add_three(topic, 3, 0));
+        }
+        (0..8).for_each(|_| cluster.add_three("small", 3, small_bytes));
+        let moves = plan(&cluster, &Goal::Balance).moves;
+        moves.iter().for_each(|planned| cluster.apply(planned));
+        for topic in cluster.partitions.chunk_by(|a, b| a.name.topic == b.name.topic) {
+            let replicas = topic.iter().filter(|partition| partition.replicas.contains(&3)).count();
+            let case = (large_topics, small_bytes, &topic[0].name);
+            assert!(replicas.abs_diff(topic.len() * 3 / 4) <= 2, "{case:?}: {replicas}");
+        }
+        let share = cluster.partitions.iter().map(|partition| partition.bytes).sum::<i64>() * 3 / 4;
+        assert!(moves.iter().map(Move::bytes_to_copy).sum::<i64>() <= share * 105 / 100);
+    }
+}
+
+#[test]
+fn a_rack_is_given_up_only_if_that_is_allowed_and_necessary() {
+    let (mut cluster, goal) = (brokers("abcab"), Goal::Empty([2].into()));
+    cluster.add("three", &[0, 1, 2], MB);
+    cluster.add("two", &[1, 2], MB);
+    cluster.kill(2);
+    assert_eq!(plan(&cluster, &goal).obstacles.len(), 1);
+    cluster.allowed.fewer_racks = true;
+    let Plan { moves, obstacles } = plan(&cluster, &goal);
+    assert_eq!((moves.len(), obstacles.len()), (2, 0));
+    for planned in moves {
+        let racks = BTreeSet::from_iter(planned.to.iter().map(|id| &cluster.brokers[id].rack));
+        assert_eq!(racks.len(), 2, "{planned:?}");
+    }
+}
+
+#[test]
+fn a_copy_that_blocks_writes_is_planned_only_if_that_is_allowed() {
+    for (is_kafka, min_isr, is_allowed, moves) in [
+        (true, 2, false, false),
+        (true, 2, true, true),
+        (true, 1, false, true),
+        (false, 2, false, true),
+    ] {
+        let mut cluster = brokers("--");
+        (0..4).for_each(|_| cluster.add("t0", &[0], MB).min_isr = min_isr);
+        cluster.broker(0).counts_new_replicas = is_kafka;
+        cluster.allowed.blocked_writes = is_allowed;
+        assert_eq!(plan(&cluster, &Goal::Balance).fills_or_empties(&cluster), moves);
+        cluster.broker(0).state = BrokerState::Cordoned;
+        let rule = plan(&cluster, &Goal::Balance).obstacles.pop().map(|last| last.rule);
+        assert_eq!(rule, (!moves).then_some(Rule::BlockedWrites));
+    }
+}
+
+#[test]
 fn an_obstacle_names_its_rule() {
     let rule = |racks, goal: Goal, prepare: fn(&mut Cluster)| {
         let mut cluster = brokers(racks);
@@ -116,24 +174,33 @@ fn a_restart_gives_the_watcher_nothing_to_do() {
 }
 
 #[test]
-fn the_voters_that_stay_alive_must_be_a_majority() {
-    // A voter stays (s), is dead (d), or leaves (l).
-    for (case, is_safe) in [
-        ("sssl", true),
-        ("ssl", true),
-        ("sssll", true),
-        ("ssdl", false),
-        ("sl", false),
-        ("l", false),
+fn the_voters_that_stay_must_be_a_majority_and_tolerate_as_many_failures() {
+    let weaker = |before, after| Err(QuorumRisk::Weaker { before, after });
+    let no_majority = |alive, voters| Err(QuorumRisk::NoMajority { alive, voters });
+    // A voter stays (s), is dead (d), leaves (l), or is dead and leaves (x).
+    for (case, expected) in [
+        ("ss", Ok(())),
+        ("sssl", Ok(())),
+        ("sssx", Ok(())),
+        ("ssl", weaker(3, 2)),
+        ("ssx", weaker(3, 2)),
+        ("ssssl", weaker(5, 4)),
+        ("sssll", weaker(5, 3)),
+        ("ssdl", no_majority(2, 4)),
+        ("sl", no_majority(1, 2)),
+        ("l", no_majority(0, 1)),
     ] {
         let kinds = || (0..).zip(case.chars());
         let voters = Vec::from_iter(kinds().map(|(id, kind)| Voter {
             id,
             directory: Uuid::ONE,
-            is_alive: kind != 'd',
+            is_alive: "sl".contains(kind),
         }));
-        let leaving = kinds().filter(|(_, kind)| *kind == 'l').map(|(id, _)| id).collect();
-        assert_eq!(check_quorum(&voters, &leaving).is_ok(), is_safe, "{case}");
+        let leaving = kinds()
+            .filter(|(_, kind)| "lx".contains(*kind))
+            .map(|(id, _)| id)
+            .collect();
+        assert_eq!(check_quorum(&voters, &leaving), expected, "{case}");
     }
 }
 

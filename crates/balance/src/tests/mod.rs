@@ -14,10 +14,11 @@ fn brokers(racks: &str) -> Cluster {
         rack: (rack != '-').then(|| rack.into()),
         state: BrokerState::Serving,
         room: i64::MAX,
+        counts_new_replicas: false,
     });
     Cluster {
         brokers: (0..).zip(brokers).collect(),
-        partitions: Vec::new(),
+        ..Cluster::default()
     }
 }
 

@@ -50,6 +50,7 @@ pub async fn handle(
         }
         let mut response = DescribeLogDirsResponse::default();
         if include_integrity {
+            response.ottla_moves_keep_min_isr = true;
             response.ottla_unhealthy_replicas = replica_manager.unhealthy_replicas();
             response.ottla_tier_failure = replica_manager
                 .brokers

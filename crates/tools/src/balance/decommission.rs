@@ -5,12 +5,12 @@ use crate::balance::requests::{explain, is_final};
 use crate::balance::{report, requests, run_until_signal, shared_options};
 use crate::config_requests::{BROKER, alter_request, check_configs, config_change, configure_broker};
 use crate::exit::ToolExit;
-use crate::metadata_quorum::{quorum, voters};
-use crate::own_options::{flag, option};
+use crate::metadata_quorum::{HOW_TO_ADD_A_VOTER, add_voter_command, quorum, voters};
+use crate::own_options::{flag, option, text};
 use crate::reassign_partitions::throttles::RATES;
 use crate::reassign_partitions::{joined, plural};
 use crate::usage::{Example, examples};
-use crate::{print_error, print_line};
+use crate::{print_error, print_line, shell_word};
 use clap::{ArgAction, ArgMatches, Command, value_parser};
 use ottla_balance::{BrokerState, Goal, Plan, QuorumRisk, Voter, check_quorum, plan};
 use ottla_client::client::failure::ClientError;
@@ -56,6 +56,10 @@ pub fn command() -> Command {
                 .required(true),
         )
         .args(shared_options())
+        .arg(flag(
+            "allow-weaker-quorum",
+            "Remove voters even if the quorum then tolerates fewer failures",
+        ))
         .arg(
             flag(
                 "no-wait",
@@ -77,11 +81,13 @@ pub fn run(arguments: &[OsString]) -> ExitCode {
     let options = command().get_matches_from(arguments);
     run_until_signal(async {
         let brokers = BTreeSet::from_iter(options.get_many::<NodeId>("broker").into_iter().flatten().copied());
-        let execution = Execution::connect(&options, Goal::Empty(brokers.clone())).await?;
+        let execution = Execution::connect(&options, Goal::Empty(brokers.clone()), true).await?;
         let decommission = Decommission {
             execution,
             brokers,
             cordoned: BTreeSet::new(),
+            allows_weaker_quorum: options.get_flag("allow-weaker-quorum"),
+            bootstrap: shell_word(text(&options, "bootstrap-server").unwrap_or_default()),
         };
         if options.get_flag("cancel") {
             decommission.cancel().await
@@ -96,6 +102,9 @@ struct Decommission {
     brokers: BTreeSet<NodeId>,
     /// Those that were asked to cordon themselves. One that is down may return later.
     cordoned: BTreeSet<NodeId>,
+    allows_weaker_quorum: bool,
+    /// The bootstrap servers, for the commands that a refusal names.
+    bootstrap: String,
 }
 
 impl Decommission {
@@ -178,7 +187,7 @@ impl Decommission {
     }
 
     /// Cordoned voters with an id below `limit` count as gone, because another command may be removing them.
-    fn check_voters(&self, voters: &[Voter], limit: NodeId) -> Result<(), QuorumRisk> {
+    fn check_voters(&self, voters: &[Voter], limit: NodeId) -> Result<(), String> {
         let mut voters = voters.to_vec();
         for voter in voters
             .iter_mut()
@@ -186,7 +195,15 @@ impl Decommission {
         {
             voter.is_alive &= self.state(voter.id) != Some(BrokerState::Cordoned);
         }
-        check_quorum(&voters, &self.brokers)
+        match check_quorum(&voters, &self.brokers) {
+            Err(QuorumRisk::Weaker { .. }) if self.allows_weaker_quorum => Ok(()),
+            Err(risk @ QuorumRisk::Weaker { .. }) => Err(format!(
+                "{risk} Add a voter first. {HOW_TO_ADD_A_VOTER}\n  {}\nTo go on without one, add \
+                 --allow-weaker-quorum.",
+                add_voter_command(&self.bootstrap)
+            )),
+            checked => checked.map_err(|risk| risk.to_string()),
+        }
     }
 
     /// The metadata silently leaves out forbidden topics, so a broker could seem empty.

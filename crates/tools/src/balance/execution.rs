@@ -9,7 +9,7 @@ use crate::own_options::text;
 use crate::{Bootstrap, connect, print_error, print_line};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
-use ottla_balance::{Goal, Move, Obstacle, Plan, Reason, Rule, Step, next_step, plan};
+use ottla_balance::{Allowed, Goal, Move, Obstacle, Plan, Reason, Rule, Step, next_step, plan};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_system::Instant;
@@ -38,14 +38,19 @@ pub struct Execution {
 }
 
 impl Execution {
-    pub async fn connect(options: &ArgMatches, goal: Goal) -> Result<Execution, ToolExit> {
+    /// Unless the command `is_attended`, nobody reads a warning, so it makes no move that blocks writes.
+    pub async fn connect(options: &ArgMatches, goal: Goal, is_attended: bool) -> Result<Execution, ToolExit> {
         let servers = Bootstrap::Brokers(text(options, "bootstrap-server").unwrap_or_default());
         let mut client = connect(&servers, text(options, "command-config"))?;
         let number = |name| options.get_one::<i64>(name).copied().unwrap_or_default();
         let max_disk_percent = number("max-disk-percent");
-        let snapshot = Snapshot::read_settled(&mut client, max_disk_percent)
+        let mut snapshot = Snapshot::read_settled(&mut client, max_disk_percent)
             .await
             .map_err(requests::explain)?;
+        snapshot.cluster.allowed = Allowed {
+            fewer_racks: options.get_flag("allow-fewer-racks"),
+            blocked_writes: is_attended,
+        };
         let throttles = match options.value_source("throttle") {
             Some(ValueSource::CommandLine) => Throttles::new(number("throttle")),
             _ => Throttles::continuing(&snapshot, number("throttle")),
@@ -74,6 +79,7 @@ impl Execution {
         if self.goal != Goal::Balance {
             report::refuse(&plan.obstacles)?;
         }
+        report::warn_of_blocked_writes(cluster, &plan);
         if text(options, "output") == Some("json") {
             report::print_json(&plan);
         } else {
@@ -165,7 +171,8 @@ impl Execution {
             sleep(pause.max(MAX_PAUSE.min(self.reading_time * 2))).await;
             let began = Instant::now();
             let read = Snapshot::read(&mut self.client, self.max_disk_percent).await;
-            if let Some(snapshot) = self.tolerate(read)? {
+            if let Some(mut snapshot) = self.tolerate(read)? {
+                snapshot.cluster.allowed = self.snapshot.cluster.allowed;
                 // One slow snapshot may only have waited for a failover.
                 self.reading_time = began.elapsed().min(self.reading_time * 2 + MIN_PAUSE);
                 self.snapshot = snapshot;

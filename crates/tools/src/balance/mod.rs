@@ -70,6 +70,10 @@ fn shared_options() -> impl Iterator<Item = Arg> {
         option("max-disk-percent", "N", "Fill no disk beyond this")
             .value_parser(value_parser!(i64).range(1..=100))
             .default_value("80"),
+        flag(
+            "allow-fewer-racks",
+            "Empty brokers even if partitions are then in fewer racks",
+        ),
         option(
             "output",
             "FORMAT",
@@ -114,7 +118,7 @@ async fn balance(options: &ArgMatches) -> Result<(), ToolExit> {
         },
         None => Goal::Balance,
     };
-    let mut execution = Execution::connect(options, goal).await?;
+    let mut execution = Execution::connect(options, goal, !options.get_flag("watch")).await?;
     if options.get_flag("watch") {
         return watch(execution, options.get_one("throttle").copied().unwrap_or_default()).await;
     }
@@ -140,6 +144,7 @@ async fn watch(mut execution: Execution, rate: i64) -> Result<(), ToolExit> {
             .await?;
     }
     print_line("Watching for new and cordoned brokers.");
+    let mut left_alone = None;
     loop {
         let before = execution.snapshot.states();
         let leftovers = execution.snapshot.throttled.clone();
@@ -153,6 +158,11 @@ async fn watch(mut execution: Execution, rate: i64) -> Result<(), ToolExit> {
         if before != execution.snapshot.states() || leftovers != execution.snapshot.throttled {
             continue;
         }
+        let blocked = report::blocked_topics(cluster, cluster.partitions.iter());
+        if let Some(topics) = blocked.as_ref().filter(|_| blocked != left_alone) {
+            print_error(format!("Not moving {topics}"));
+        }
+        left_alone = blocked;
         let plan = plan(cluster, &Goal::Balance);
         if plan.fills_or_empties(cluster) {
             report::print(cluster, &Goal::Balance, &plan);

@@ -2,12 +2,13 @@
 
 use crate::balance::requests::topic_partition;
 use crate::exit::ToolExit;
-use crate::print_line;
 use crate::reassign_partitions::plan::{Dirs, written};
 use crate::reassign_partitions::plural;
+use crate::{print_error, print_line};
 use bytesize::ByteSize;
-use ottla_balance::{BrokerState, Cluster, Goal, Move, Obstacle, Plan, Reason};
+use ottla_balance::{BrokerState, Cluster, Goal, Move, Obstacle, Partition, Plan, Reason};
 use ottla_types::NodeId;
+use std::collections::BTreeSet;
 
 /// Number of partitions that are named for each reason, and in a refusal.
 const MAX_NAMED: usize = 5;
@@ -100,6 +101,33 @@ fn purpose(reason: Reason) -> &'static str {
         Reason::Replicas => "even out replicas",
         Reason::Leaders => "even out leaders",
     }
+}
+
+pub fn warn_of_blocked_writes(cluster: &Cluster, plan: &Plan) {
+    let copies = plan.moves.iter().filter(|planned| planned.added().next().is_some());
+    if let Some(topics) = blocked_topics(
+        cluster,
+        copies.filter_map(|planned| cluster.partition(&planned.partition)),
+    ) {
+        print_error(format!("Warning: this plan blocks writes to {topics}"));
+    }
+}
+
+/// Names the topics of those partitions whose writes a copy would block, and the remedy.
+pub fn blocked_topics<'a>(cluster: &Cluster, partitions: impl Iterator<Item = &'a Partition>) -> Option<String> {
+    let blocked = partitions.filter(|partition| cluster.copy_blocks_writes(partition));
+    let topics = BTreeSet::from_iter(blocked.map(|partition| &*partition.name.topic));
+    let mut names = Vec::from_iter(topics.iter().copied().take(MAX_NAMED)).join(", ");
+    if topics.len() > MAX_NAMED {
+        names += &format!(" and {} more", topics.len() - MAX_NAMED);
+    }
+    (!topics.is_empty()).then(|| {
+        format!(
+            "{names}. While a partition with fewer replicas than min.insync.replicas is copied, a broker of Kafka \
+             refuses acks=all, and consumers get no new records. To avoid that, first lower the topic's \
+             min.insync.replicas to its present replication factor."
+        )
+    })
 }
 
 pub fn print_json(plan: &Plan) {

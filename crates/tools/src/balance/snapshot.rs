@@ -181,6 +181,7 @@ impl Snapshot {
         let online = disks.results.iter().filter(|dir| dir.error_code == 0);
         let open = online.clone().filter(|dir| !dir.is_cordoned);
         let broker = self.cluster.brokers.entry(id).or_default();
+        broker.counts_new_replicas = !disks.ottla_moves_keep_min_isr;
         // The broker chooses the log dir, and several may share a file system. So the fullest one decides.
         (broker.state, broker.room) = match open.clone().map(|dir| room(dir, max_percent)).min() {
             None if online.count() > 0 => (BrokerState::Cordoned, 0),

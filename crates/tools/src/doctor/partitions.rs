@@ -5,6 +5,7 @@ use crate::doctor::cluster::{Cluster, config_value};
 use crate::doctor::report::Finding;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
+use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
 use ottla_messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
 use ottla_types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,7 @@ pub async fn check(cluster: &Cluster) -> Vec<Finding> {
     }
     let topics = suspects.iter().map(|(topic, _)| *topic).collect();
     let (minimums, adding) = tokio::join!(min_isr(cluster, topics), adding_replicas(cluster));
+    let lenient = leaders_that_keep_min_isr(cluster, &adding).await;
     let mut offline = Finding::error(
         "offline partitions",
         "Start the brokers of their replicas. If those are lost, an unclean leader-election gives up their records.",
@@ -40,7 +42,7 @@ pub async fn check(cluster: &Cluster) -> Vec<Finding> {
             offline.affected.push(name.to_string());
             continue;
         }
-        let is_new = |id| adding.get(&name).is_some_and(|new| new.contains(id));
+        let is_new = |id: &NodeId| adding.get(&name).is_some_and(|new| new.contains(id));
         if partition
             .replica_nodes
             .iter()
@@ -49,7 +51,12 @@ pub async fn check(cluster: &Cluster) -> Vec<Finding> {
             under_replicated.affected.push(name.to_string());
         }
         let minimum = minimums.as_ref().ok().and_then(|minimums| minimums.get(topic));
-        if minimum.is_some_and(|minimum| *minimum > partition.isr_nodes.len() as i64) {
+        let counts = |id: &&NodeId| !(is_new(id) && lenient.contains(&partition.leader_id));
+        let (in_sync, counted) = (
+            partition.isr_nodes.len(),
+            partition.replica_nodes.iter().filter(counts).count(),
+        );
+        if in_sync < counted && minimum.is_some_and(|minimum| *minimum > in_sync as i64) {
             under_min.affected.push(name.to_string());
         }
     }
@@ -66,6 +73,26 @@ async fn min_isr(cluster: &Cluster, topics: BTreeSet<&str>) -> Result<BTreeMap<S
     let results = answer.results.iter();
     results
         .map(|result| Ok((result.resource_name.to_string(), config_value(result)?.unwrap_or(1))))
+        .collect()
+}
+
+/// The leaders of moving partitions for which a new replica does not raise the minimum of in-sync replicas.
+async fn leaders_that_keep_min_isr(
+    cluster: &Cluster,
+    adding: &BTreeMap<TopicPartition, Vec<NodeId>>,
+) -> BTreeSet<NodeId> {
+    let moving = cluster
+        .partitions()
+        .filter(|(topic, partition)| adding.contains_key(&TopicPartition::new(*topic, partition.partition_index)));
+    let leaders = moving.filter_map(|(_, partition)| cluster.brokers.get_key_value(&partition.leader_id));
+    let leaders = leaders.map(|(id, address)| (*id, address.clone())).collect();
+    let request = |_| DescribeLogDirsRequest {
+        topics: Some(Vec::new()),
+        ottla_include_integrity: true,
+    };
+    let answers = cluster.ask_each(&leaders, request).await.into_iter();
+    answers
+        .filter_map(|(id, answer)| answer.ok()?.ottla_moves_keep_min_isr.then_some(id))
         .collect()
 }
 

@@ -1,28 +1,28 @@
-//! Checks that the metadata quorum has a leader, and that all voters follow it.
+//! Checks that the metadata quorum has a leader, that all voters follow it, and that they are not just two.
 
 use crate::doctor::cluster::{Cluster, SECOND_LOOK, host_and_port};
 use crate::doctor::report::Finding;
-use crate::metadata_quorum;
+use crate::metadata_quorum::{self, HOW_TO_ADD_A_VOTER, add_voter_command};
 use crate::reassign_partitions::joined;
+use crate::shell_word;
+use ottla_balance::Voter;
 use ottla_client::client::failure::ClientError;
 use ottla_messages::describe_quorum_request::{DescribeQuorumRequest, PartitionData, TopicData};
 use ottla_types::{ErrorCode, NodeId};
 
 pub async fn check(cluster: &Cluster) -> Vec<Finding> {
-    let mut lagging = lagging_voters(cluster).await;
+    let mut found = voters(cluster).await;
     // A new leader has not heard from its voters yet.
-    if lagging.as_ref().is_ok_and(|voters| !voters.is_empty()) {
+    if found
+        .as_ref()
+        .is_ok_and(|voters| voters.iter().any(|voter| !voter.is_alive))
+    {
         tokio::time::sleep(SECOND_LOOK).await;
-        lagging = lagging_voters(cluster).await;
+        found = voters(cluster).await;
     }
     let command = cluster.command("metadata-quorum", "describe --replication");
-    vec![match lagging {
-        Ok(voters) => {
-            let advice = "They are down or slow. Start them: the quorum needs a majority. If they are gone for good:";
-            let command = cluster.command("decommission", &format!("--broker {}", joined(&voters)));
-            let voters = voters.iter().map(|id| format!("controller {id}"));
-            Finding::warning("lagging quorum voters", advice, command).affecting(voters)
-        }
+    vec![match found {
+        Ok(voters) => return vec![lagging_voters(cluster, &voters), two_voters(cluster, &voters)],
         Err(failure) if failure.is_denied() || failure.code == ErrorCode::UnsupportedVersion => {
             Finding::skipped("quorum", "Describe on the cluster", &failure)
         }
@@ -38,7 +38,37 @@ pub async fn check(cluster: &Cluster) -> Vec<Finding> {
     }]
 }
 
-async fn lagging_voters(cluster: &Cluster) -> Result<Vec<NodeId>, ClientError> {
+fn lagging_voters(cluster: &Cluster, voters: &[Voter]) -> Finding {
+    let lagging = Vec::from_iter(voters.iter().filter(|voter| !voter.is_alive).map(|voter| voter.id));
+    let advice = "They are down or slow. Start them. If they are gone for good, add as many new controllers, and then:";
+    let command = cluster.command("decommission", &format!("--broker {}", joined(&lagging)));
+    Finding::warning("lagging quorum voters", advice, command).affecting(lagging.iter().map(controller))
+}
+
+fn two_voters(cluster: &Cluster, voters: &[Voter]) -> Finding {
+    let (advice, command) = if voters.iter().any(Voter::is_static) {
+        (
+            "Add a third. That needs a dynamic quorum:",
+            cluster.command("features", "upgrade --feature kraft.version=1"),
+        )
+    } else {
+        let server = shell_word(&host_and_port(&cluster.server));
+        (HOW_TO_ADD_A_VOTER, add_voter_command(&server))
+    };
+    let affected = voters.iter().filter(|_| voters.len() == 2);
+    Finding::warning(
+        "only two quorum voters",
+        &format!("Neither may fail. {advice}"),
+        command,
+    )
+    .affecting(affected.map(|voter| controller(&voter.id)))
+}
+
+fn controller(id: &NodeId) -> String {
+    format!("controller {id}")
+}
+
+async fn voters(cluster: &Cluster) -> Result<Vec<Voter>, ClientError> {
     let topics = vec![TopicData {
         topic_name: "__cluster_metadata".into(),
         partitions: vec![PartitionData { partition_index: 0 }],
@@ -48,8 +78,5 @@ async fn lagging_voters(cluster: &Cluster) -> Result<Vec<NodeId>, ClientError> {
     let quorum = answer.topics.first().and_then(|topic| topic.partitions.first());
     let quorum = quorum.ok_or_else(ClientError::lost)?;
     ClientError::check(quorum.error_code, None)?;
-    let lagging = metadata_quorum::voters(quorum)
-        .into_iter()
-        .filter(|voter| !voter.is_alive);
-    Ok(lagging.map(|voter| voter.id).collect())
+    Ok(metadata_quorum::voters(quorum))
 }
