@@ -29,6 +29,27 @@ fn an_outage_of_the_store_loses_nothing_and_is_logged_once() {
 }
 
 #[test]
+fn a_second_outage_is_logged_although_the_first_one_has_just_ended() {
+    let site = Site::new();
+    let (broker, mut client) = site.start_with_records(&[]);
+    let fail_to_copy = |client: &mut Client| {
+        let before = site.metric("remotecopyerrors_total");
+        write(client, 0, 6);
+        eventually(|| (site.metric("remotecopyerrors_total") > before + 3).then_some(()));
+    };
+    site.break_store();
+    fail_to_copy(&mut client);
+    site.repair_store();
+    await_offset(&mut client, EARLIEST_LOCAL, 15);
+    fs::remove_file(site.store()).unwrap();
+    fail_to_copy(&mut client);
+    let (_, said) = broker.stop();
+    let lines = said.lines().filter(|line| line.contains("Remote storage at"));
+    let says_it_works = Vec::from_iter(lines.map(|line| line.contains("works again")));
+    assert_eq!(says_it_works, [false, true, false], "{said}");
+}
+
+#[test]
 fn nothing_is_copied_into_the_folder_under_a_missing_mount() {
     let site = Site::new();
     let (_broker, mut client) = site.start_with_records(&[]);
