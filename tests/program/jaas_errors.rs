@@ -62,6 +62,16 @@ fn a_start_and_check_config_show_no_part_of_a_password() {
 }
 
 #[test]
+fn a_line_break_in_a_password_is_named_as_the_cause() {
+    let folder = TestFolder::make();
+    for password in ["Zq1\n", "Zq1\r\n", "Zq1\nZq2"] {
+        let login = format!("a.PlainLoginModule required username=\"admin\" password=\"{password}\";");
+        let start = users::broker(&folder.join("data")).set(KEY, &login);
+        assert_refused(start.run(), "line break");
+    }
+}
+
+#[test]
 fn tools_and_the_mirror_show_no_part_of_a_password() {
     let folder = TestFolder::make();
     let settings = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n";

@@ -3,6 +3,10 @@
 use crate::SecurityError;
 use std::str::Chars;
 
+/// A password from a file or a Kubernetes secret often ends with a line break that its owner cannot see.
+const LINE_BREAK: &str = "JAAS config has a line break inside quotes (remove it from the password or other value, also \
+                          at its end, or add the missing quote)";
+
 /// A word of the text: a name or string, or a single character with a meaning.
 pub enum Word {
     Text(String),
@@ -116,7 +120,7 @@ impl<'a> Words<'a> {
         loop {
             match self.unread.next().ok_or_else(unended)? {
                 letter if letter == quote => return Ok(text),
-                '\n' => return Err(unended().into()),
+                '\n' if self.unread.as_str().contains(quote) => return Err(LINE_BREAK.into()),
                 '\\' => text.push(match self.unread.next().ok_or_else(unended)? {
                     'a' => '\u{7}',
                     'b' => '\u{8}',
