@@ -278,3 +278,10 @@ def test_memory_mode_takes_a_temporary_folder_if_shared_memory_is_small(enter):
     script = f'exec 3<"$1"; shift; {mounts}; TMPDIR=/var/tmp exec /proc/self/fd/3 "$@"'
     node.wrapper = ["unshare", "-Urm", "sh", "-ec", script, "sh"]
     enter(node).wait_for_log("the data is in the temporary folder /var/tmp/.*--shm-size")
+
+
+@pytest.mark.slow
+def test_too_few_brokers_for_the_metadata_of_remote_storage_are_logged_with_the_remedy(enter, tmp_path):
+    key = "rlmm.config.remote.log.metadata.topic.replication.factor"
+    node = enter(Node({"ottla.remote.storage.url": tmp_path.as_uri(), key: 3}))
+    node.wait_for_log(f"__remote_log_metadata cannot be created: it needs 3 brokers.* {key}=1")

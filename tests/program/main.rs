@@ -24,6 +24,7 @@ mod frames;
 mod groups;
 mod image_security;
 mod integrity;
+mod internal_topics;
 mod jaas_errors;
 mod joining;
 mod kafka_4_4;

@@ -171,6 +171,22 @@ fn fill(client: &mut Client) {
 }
 
 #[test]
+fn a_state_topic_with_one_replica_works_although_its_min_isr_is_higher() {
+    let folder = TestFolder::make();
+    let start = Start::on(folder.path()).set("share.coordinator.state.topic.min.isr", "2");
+    let broker = start.start();
+    let mut client = Client::connect(broker.address()).unwrap();
+    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
+    client.await_leaders().unwrap();
+    fill(&mut client);
+    coordinator(&mut client);
+    rewind(&mut client);
+    let mut consumer = Consumer::new(client, "a");
+    assert_eq!(consumer.fetch(), [(0, 3, 1)]);
+    consumer.acknowledge(&[ACCEPT]);
+}
+
+#[test]
 fn acknowledgements_survive_the_pruning_of_their_log_and_a_kill() {
     let folder = TestFolder::make();
     let start = || {

@@ -5,8 +5,10 @@ use compact_str::CompactString;
 use ottla_config::BrokerConfig;
 use ottla_decisions::metadata::Image;
 use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use ottla_system::Instant;
 use ottla_types::topics;
 use std::sync::Arc;
+use tracing::warn;
 
 /// The entry for a CreateTopics request that creates this topic automatically.
 pub fn creatable(config: &BrokerConfig, name: CompactString) -> CreatableTopic {
@@ -110,9 +112,29 @@ pub async fn image_with(metadata: &Metadata, controller: &ControllerAccess, topi
     if image.topic(topic).is_some() {
         return image;
     }
-    let topic = creatable(&metadata.config(), topic.into());
-    controller.create_internal_topic(topic).await;
-    metadata.image()
+    let wanted = creatable(&metadata.config(), topic.into());
+    let replicas = wanted.replication_factor;
+    controller.create_internal_topic(wanted).await;
+    let image = metadata.image();
+    if image.topic(topic).is_none() {
+        warn_of_too_few_brokers(metadata, controller, topic, replicas);
+    }
+    image
+}
+
+/// Clients only learn that there is no coordinator yet, and retry in silence.
+fn warn_of_too_few_brokers(metadata: &Metadata, controller: &ControllerAccess, topic: &str, replicas: i16) {
+    let (users, key) = match topic {
+        topics::CONSUMER_OFFSETS => ("Groups", "offsets.topic.replication.factor"),
+        topics::TRANSACTION_STATE => ("Transactions", "transaction.state.log.replication.factor"),
+        topics::SHARE_GROUP_STATE => ("Share groups", "share.coordinator.state.topic.replication.factor"),
+        _ => return,
+    };
+    if let Some(reason) = metadata.lack_of_brokers(key, replicas)
+        && controller.warnings.admit(Instant::now(), topic, ())
+    {
+        warn!("{users} do not work, because {topic} cannot be created: {reason}");
+    }
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use crate::quorum::active_controller::{Stopped, Undecided};
 use crate::quorum::controller_channel::{ActiveChannel, ControllerChannel, LocalChannel};
 use crate::quorum::remote_controller::{FORWARDING_TIMEOUT, NotForwarded, RemoteController, Requester, unreadable};
 use crate::quorum::replica::QuorumHandle;
-use crate::services::Metadata;
+use crate::services::{Metadata, RecentWarnings};
 use crate::session::context::Context;
 use crate::session::throttle::MutationQuota;
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -48,6 +48,8 @@ pub struct ControllerAccess {
     pub remote: Arc<RemoteController>,
     /// Takes the requests of this broker itself.
     pub channel: Arc<dyn ControllerChannel>,
+    /// Limits the warnings about internal topics that cannot be created.
+    pub warnings: RecentWarnings,
     metadata: Arc<Metadata>,
 }
 
@@ -67,6 +69,7 @@ impl ControllerAccess {
             quorum,
             remote,
             channel,
+            warnings: RecentWarnings::default(),
             metadata,
         }
     }

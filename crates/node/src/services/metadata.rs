@@ -59,6 +59,18 @@ impl Metadata {
         pairs.map(|(key, value)| (key.to_string(), value.to_string())).collect()
     }
 
+    /// The reason and the remedy, if the cluster is too small for an internal topic. `key` is the setting that asks for
+    /// `replicas`. The topic's `min.isr` never matters, because a leader asks for no more replicas than it has.
+    pub fn lack_of_brokers(&self, key: &str, replicas: i16) -> Option<String> {
+        let brokers = self.image().brokers().count();
+        usize::try_from(replicas).is_ok_and(|needed| needed > brokers).then(|| {
+            format!(
+                "it needs {replicas} brokers, and the cluster has {brokers}. Start more brokers, or restart with \
+                 {key}={brokers}"
+            )
+        })
+    }
+
     /// Whether clients can use the consumer group protocol of KIP-848: the cluster's features and the configuration
     /// must allow it.
     pub fn has_consumer_protocol(&self) -> bool {

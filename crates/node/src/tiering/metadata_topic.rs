@@ -267,7 +267,10 @@ impl MetadataTopic {
         };
         let response = self.services.controller.channel.create_topics(request).await.ok();
         let refusal = response.and_then(|mut response| response.topics.pop()?.error_message);
-        refusal.map_or("the controller has not confirmed it yet".into(), String::from)
+        let key = "rlmm.config.remote.log.metadata.topic.replication.factor";
+        let lack = self.services.metadata.lack_of_brokers(key, settings.replication_factor);
+        lack.or(refusal.map(String::from))
+            .unwrap_or_else(|| "the controller has not confirmed it yet".into())
     }
 
     fn index_for(&self, key: PartitionKey) -> PartitionId {
