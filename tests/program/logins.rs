@@ -1,5 +1,6 @@
 //! Logins, and the limits for clients that have not authenticated yet.
 
+use crate::support::certificates::Authority;
 use crate::support::client::{BROKER, Client};
 use crate::support::{Broker, Start, TestFolder, users};
 use bytes::Bytes;
@@ -411,4 +412,74 @@ fn a_denied_operation_is_logged_once_with_its_number_of_partitions() {
         said.contains("for request = Fetch with resourceRefCount = 3 "),
         "{said}"
     );
+}
+
+/// Starts a node with this protocol and mechanism for the listeners BROKER and CONTROLLER, and returns its warnings.
+fn clear_text_warnings(logins: [(&str, &str); 2]) -> Vec<String> {
+    let folder = TestFolder::make();
+    let authority = Authority::new("authority");
+    let keystore = authority.sign("node", &["127.0.0.1"]).save(&folder, "node.pem");
+    let [(of_brokers, to_brokers), (of_controllers, to_controllers)] = logins;
+    let mut start = Start::on(&folder.join("data"))
+        .set("listeners", "BROKER://127.0.0.1:0,CONTROLLER://127.0.0.1:0")
+        .set(
+            "listener.security.protocol.map",
+            &format!("BROKER:{of_brokers},CONTROLLER:{of_controllers}"),
+        )
+        .set("inter.broker.listener.name", "BROKER")
+        .set("sasl.mechanism.inter.broker.protocol", to_brokers)
+        .set("sasl.mechanism.controller.protocol", to_controllers)
+        .set("ottla.sasl.oauthbearer.unsecured.enable", "true")
+        .set("ssl.keystore.type", "PEM")
+        .set("ssl.keystore.location", &keystore)
+        .set("ssl.truststore.type", "PEM")
+        .set("ssl.truststore.certificates", &authority.certificate);
+    for (listener, mechanism) in [("broker", to_brokers), ("controller", to_controllers)] {
+        let login = match mechanism {
+            "PLAIN" => "a.PlainLoginModule required username=node password=Zq user_node=Zq;",
+            "OAUTHBEARER" => "a.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub=node;",
+            _ => "a.ScramLoginModule required username=node password=Zq;",
+        };
+        let prefix = format!("listener.name.{listener}");
+        start = start.set(&format!("{prefix}.sasl.enabled.mechanisms"), mechanism).set(
+            &format!("{prefix}.{}.sasl.jaas.config", mechanism.to_lowercase()),
+            login,
+        );
+    }
+    let (_, said) = start.start().stop();
+    assert!(!said.contains("Zq"), "{said}");
+    let warnings = said
+        .lines()
+        .filter(|line| line.contains(" WARN ") && line.contains("clear text"));
+    warnings.map(String::from).collect()
+}
+
+#[test]
+fn a_node_warns_if_it_sends_a_password_or_a_token_to_other_nodes_in_clear_text() {
+    let password = ("SASL_PLAINTEXT", "PLAIN");
+    let token = ("SASL_PLAINTEXT", "OAUTHBEARER");
+    let scram = ("SASL_PLAINTEXT", "SCRAM-SHA-256");
+    let encrypted = ("SASL_SSL", "PLAIN");
+    for (logins, expected) in [
+        ([password, encrypted], &[["password", "listener BROKER"]][..]),
+        ([scram, password], &[["password", "listener CONTROLLER"]]),
+        (
+            [token, token],
+            &[["token", "listener BROKER"], ["token", "listener CONTROLLER"]],
+        ),
+        ([encrypted, ("PLAINTEXT", "PLAIN")], &[]),
+    ] {
+        let warnings = clear_text_warnings(logins);
+        assert_eq!(warnings.len(), expected.len(), "{logins:?}: {warnings:?}");
+        for (warning, words) in warnings.iter().zip(expected) {
+            assert!(words.iter().all(|word| warning.contains(word)), "{warning}");
+        }
+    }
+}
+
+#[test]
+fn a_node_that_no_other_can_join_does_not_warn_of_clear_text() {
+    let folder = TestFolder::make();
+    let (_, said) = users::broker(folder.path()).start().stop();
+    assert!(!said.contains("clear text"), "{said}");
 }

@@ -13,6 +13,7 @@ use crate::quorum::store_error::StoreError;
 use compact_str::CompactString;
 use ottla_config::BrokerConfig;
 use ottla_config::broker::LOST_VOTERS;
+use ottla_config::listener::SecurityProtocol;
 use ottla_config::voters::Address;
 use ottla_decisions::metadata::VersionRange;
 use ottla_decisions::raft::epoch::{self, VoterSet};
@@ -71,6 +72,7 @@ pub fn join(
         }
         opened.keep_mark(mark, has_company).map_err(|error| failed(&error))?;
     }
+    warn_of_clear_text(config);
     Ok(Quorum::start(opened, identity, config, clock.clone()))
 }
 
@@ -207,6 +209,34 @@ fn warn_of_scram(config: &BrokerConfig) {
             "sasl.mechanism.controller.protocol is {mechanism}: once all controllers are stopped, they cannot log in to \
              each other to elect a leader. Use PLAIN or client certificates between controllers"
         );
+    }
+}
+
+/// SCRAM and Kerberos never send the secret itself, but PLAIN and OAUTHBEARER rely on TLS to hide it.
+fn warn_of_clear_text(config: &BrokerConfig) {
+    // No other node can join a controller that has no listener for them.
+    if config.roles.controller && config.controller_listeners().next().is_none() {
+        return;
+    }
+    let to_brokers = config.roles.broker.then_some(&config.inter_broker_listener);
+    let to_controllers = config.controller_listener_names().first();
+    for (listener, key) in [
+        (to_brokers, "sasl.mechanism.inter.broker.protocol"),
+        (to_controllers, "sasl.mechanism.controller.protocol"),
+    ] {
+        let (mechanism, secret) = match config.values().text(key) {
+            Some(mechanism @ "PLAIN") => (mechanism, "password"),
+            Some(mechanism @ "OAUTHBEARER") => (mechanism, "token"),
+            _ => continue,
+        };
+        if let Some(listener) = listener
+            && config.protocols.get(listener) == Some(&SecurityProtocol::SaslPlaintext)
+        {
+            warn!(
+                "This node sends its {secret} to other nodes in clear text, because {key} is {mechanism} and the \
+                 listener {listener} has no TLS. Anyone who reads that traffic can log in as this node. Use SASL_SSL"
+            );
+        }
     }
 }
 
