@@ -63,7 +63,8 @@ def set_owner(owner):
     remove_sentence("docs/README.md", NO_OWNER)
     # The names of images and Maven groups are in lower case, and GitHub ignores the case.
     for file in [*MANUAL, "book.toml"]:
-        replace(file, r"OWNER(?=/ottla)|(?<=io\.github\.)OWNER", owner.lower())
+        replace(file, r"OWNER(?=/ottla|/charts)|(?<=io\.github\.)OWNER", owner.lower())
+    replace("packages/helm/values.yaml", r"(?<=^  repository: )(\S*/)?ottla$", f"ghcr.io/{owner.lower()}/ottla")
 
 
 def remove_sentence(file, sentence):

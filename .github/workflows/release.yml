@@ -29,14 +29,16 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with: { persist-credentials: false }
-      - if: github.event_name == 'push'
-        run: scripts/check-release "$TAG"
       - id: names
         env:
           MAVEN_GROUP: ${{ vars.MAVEN_GROUP }}
         run: |
           echo "image=ghcr.io/${GITHUB_REPOSITORY,,}" >>"$GITHUB_OUTPUT"
           echo "maven-group=${MAVEN_GROUP:-io.github.${GITHUB_REPOSITORY_OWNER,,}}" >>"$GITHUB_OUTPUT"
+      - if: github.event_name == 'push'
+        env:
+          IMAGE: ${{ steps.names.outputs.image }}
+        run: scripts/check-release "$TAG" "$IMAGE"
 
   test:
     needs: version
@@ -54,6 +56,7 @@ jobs:
       - uses: actions/setup-java@v5
         with: { distribution: temurin, java-version: 17 }
       - run: sudo apt-get -qq update && sudo apt-get -qq install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static kcat
+      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
       - run: scripts/release
       # One of the tests needs a user namespace, which Ubuntu restricts.
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
@@ -70,6 +73,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with: { persist-credentials: false }
+      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
       - run: scripts/release-macos
       - name: Unpack the archive, and write and read a record
         run: |
@@ -149,6 +153,8 @@ jobs:
       TARGET: ${{ matrix.target }}
       REPLACES: ${{ matrix.replaces }}
     steps:
+      - uses: actions/checkout@v5
+        with: { persist-credentials: false }
       - uses: actions/download-artifact@v6
         with: { pattern: images-*, merge-multiple: true }
       - env:
@@ -162,7 +168,10 @@ jobs:
             docker tag "ottla-built:$TARGET-$machine" "$IMAGE:$version-$machine"
             docker push "$IMAGE:$version-$machine"
           done
-          docker buildx imagetools create --tag="$IMAGE:"{"$version","$REPLACES","$REPLACES-ottla-$version",latest} "$IMAGE:$version-"{amd64,arm64}
+          tags=("$version" "$REPLACES-ottla-$version")
+          is_newest=$(scripts/is-newest "$TAG")
+          if $is_newest; then tags+=("$REPLACES" latest); fi
+          docker buildx imagetools create "${tags[@]/#/--tag=$IMAGE:}" "$IMAGE:$version-"{amd64,arm64}
           digest=$(docker buildx imagetools inspect "$IMAGE:$version" --format '{{json .Manifest}}' | jq -r .digest)
           echo "digest=$digest" >>"$GITHUB_OUTPUT"
       - uses: actions/attest-build-provenance@v3
@@ -171,8 +180,23 @@ jobs:
           subject-digest: ${{ steps.push.outputs.digest }}
           push-to-registry: true
 
-  publish-files:
+  publish-chart:
     needs: publish-images
+    runs-on: ubuntu-24.04
+    permissions: { contents: read, packages: write }
+    steps:
+      - uses: actions/checkout@v5
+        with: { persist-credentials: false }
+      # The chart has the name of the image, so it needs a folder of its own in the registry.
+      - env:
+          TOKEN: ${{ github.token }}
+        run: |
+          helm package packages/helm
+          helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+          helm push "ottla-${TAG#v}.tgz" "oci://ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/charts"
+
+  publish-files:
+    needs: publish-chart
     runs-on: ubuntu-24.04
     permissions: { contents: write, id-token: write, attestations: write }
     steps:
@@ -192,9 +216,12 @@ jobs:
           # The release may exist already, from an earlier attempt or because it was made on GitHub's page.
           gh release view "$TAG" >/dev/null || gh release create "$TAG" --draft --verify-tag --title "Ottla ${TAG#v}" --notes-file target/notes.md
           gh release upload "$TAG" --clobber target/packages/*
-          gh release edit "$TAG" --draft=false
-      - name: Move the action's tag, such as v0, to this release
-        run: git push --force origin "HEAD:refs/tags/${TAG%%.*}"
+          is_newest=$(scripts/is-newest "$TAG")
+          gh release edit "$TAG" --draft=false --latest="$is_newest"
+      - name: Move the action's tag, such as v0, to the newest release of its major version
+        run: |
+          is_newest=$(scripts/is-newest "$TAG" "${TAG%%.*}.")
+          if $is_newest; then git push --force origin "HEAD:refs/tags/${TAG%%.*}"; fi
 
   pypi:
     if: vars.PUBLISH_PYPI == 'true'
@@ -214,15 +241,21 @@ jobs:
     needs: publish-files
     runs-on: ubuntu-24.04
     environment: release
-    permissions: { id-token: write }
+    permissions: { contents: read, id-token: write }
     steps:
+      - uses: actions/checkout@v5
+        with: { persist-credentials: false }
       - uses: actions/download-artifact@v6
         with: { name: packages }
       - uses: actions/setup-node@v5
         with: { node-version: 24, registry-url: "https://registry.npmjs.org" }
       - env:
           NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
-        run: npm publish --provenance --access public "./ottla-${TAG#v}.tgz"
+        run: |
+          # npm gives each version a tag, so a patch of an old version gets one like release-v0.1.
+          is_newest=$(scripts/is-newest "$TAG")
+          if $is_newest; then tag=latest; else tag=release-${TAG%.*}; fi
+          npm publish --provenance --access public --tag "$tag" "./ottla-${TAG#v}.tgz"
 
   maven:
     if: vars.PUBLISH_MAVEN == 'true'

@@ -1,17 +1,25 @@
-"""scripts/prepare_release.py leaves nothing to edit by hand. It runs in a copy of the files that it may change."""
+"""scripts/prepare_release.py leaves nothing to edit by hand, and the workflow publishes under the right names.
 
+Both run in a copy of the files that they need.
+"""
+
+import os
 import re
 import shutil
 import sys
 import tomllib
 
 import pytest
+import yaml
 
 from harness import ROOT, run
 
-FILES = "*.md *.toml Cargo.lock fuzz/Cargo.lock docs/**/*.md scripts/*release* packages/helm/Chart.yaml"
-FILES += " packages/debian/control packages/java/example/pom.xml"
-FIRST_RELEASE = "--owner Some-Organization --maintainer 'Ann <ann@example.com>'"
+FILES = "*.md *.toml Cargo.lock fuzz/Cargo.lock docs/**/*.md scripts/*release* scripts/is-newest"
+FILES += " packages/helm/**/*.* packages/debian/control packages/java/example/pom.xml"
+# The first release replaces the placeholder, and these tests must pass in its commit, too.
+OWNER = re.search(r"/([^/]+)/ottla", (ROOT / "book.toml").read_text())[1].replace("OWNER", "Some-Organization")
+FIRST_RELEASE = f"--owner {OWNER} --maintainer 'Ann <ann@example.com>'"
+IMAGE = f"ghcr.io/{OWNER.lower()}/ottla"
 
 
 @pytest.fixture
@@ -42,10 +50,74 @@ def test_no_old_version_or_placeholder_is_left(clone):
             assert [package["version"] for package in packages] == expected
         elif file.is_file() and "releas" not in file.name and file.name != "performance.md":
             assert not re.findall(leftover, file.read_text()), file
-    assert "ghcr.io/some-organization/ottla:7.8.9" in (clone / "docs/start/install.md").read_text()
+    assert f"{IMAGE}:7.8.9" in (clone / "docs/start/install.md").read_text()
 
 
 def test_release_without_new_notes_is_refused(clone):
     assert prepare(clone, f"7.8.9 {FIRST_RELEASE}").returncode == 0
     assert "(unreleased)" in prepare(clone, "7.9.0").stderr
     assert "7.9.0" not in (clone / "Cargo.toml").read_text()
+
+
+@pytest.mark.needs("helm")
+def test_published_chart_names_an_image_that_the_release_pushes(clone):
+    assert prepare(clone, f"7.8.9 {FIRST_RELEASE}").returncode == 0
+    assert f"--tag={IMAGE}:7.8.9 " in publish(clone, [])
+    helm = 'helm() { if [[ $1 == package ]]; then command helm "$@"; else echo helm "$@"; fi; }'
+    charts = f"oci://ghcr.io/{OWNER.lower()}/charts"
+    assert f"helm push ottla-7.8.9.tgz {charts}\n" in run_job(clone, "publish-chart", helm)
+    assert f"`{charts}/ottla`" in (clone / "docs/start/install.md").read_text()
+    rendered = run("helm template ottla-7.8.9.tgz", cwd=clone).stdout
+    assert set(re.findall(r'\bimage: "?([^"\s]+)', rendered)) == {f"{IMAGE}:7.8.9"}
+
+
+def test_release_is_refused_if_the_chart_names_another_image(clone):
+    assert prepare(clone, f"7.8.9 {FIRST_RELEASE}").returncode == 0
+    check = clone / "scripts/check-release"
+    run(check, "v7.8.9", IMAGE)
+    assert "image.repository" in run(check, "v7.8.9 ghcr.io/fork/ottla", check=False).stderr
+    chart = clone / "packages/helm/Chart.yaml"
+    chart.write_text(chart.read_text().replace("appVersion: 7.8.9", "appVersion: 7.8.8"))
+    assert "appVersion" in run(check, "v7.8.9", IMAGE, check=False).stderr
+
+
+@pytest.mark.parametrize(
+    "others, is_latest, moves_major",
+    [
+        ([], True, True),
+        (["v7", "v7.8.8", "v7.8.9-old", "v8.0.0-rc1", "v6.10.10"], True, True),
+        (["v7.8.10"], False, False),
+        (["v7.10.0"], False, False),
+        (["v7.8.8", "v70.0.0"], False, True),
+    ],
+)
+def test_only_the_newest_release_moves_floating_tags(clone, others, is_latest, moves_major):
+    assert prepare(clone, f"7.8.9 {FIRST_RELEASE}").returncode == 0
+    calls = publish(clone, others)
+    floating = {"latest", "4.3.1"} if is_latest else set()
+    assert set(re.findall(rf"--tag={IMAGE}:(\S+)", calls)) == {"7.8.9", "4.3.1-ottla-7.8.9"} | floating
+    assert f"--draft=false --latest={str(is_latest).lower()}\n" in calls
+    assert re.search(r"npm publish .*--tag (\S+)", calls)[1] == ("latest" if is_latest else "release-v7.8")
+    assert ("git push --force origin HEAD:refs/tags/v7\n" in calls) == moves_major
+
+
+def publish(clone, other_tags):
+    """Releases 7.8.9 from a repository that has these tags, too. Returns the commands that would publish something."""
+    run("git init --quiet", cwd=clone)
+    run("git -c user.name=Ann -c user.email=ann@example.com commit --allow-empty --message Release", cwd=clone)
+    run("git remote add origin .", cwd=clone)
+    for tag in "v7.8.9", *other_tags:
+        run("git update-ref", f"refs/tags/{tag} HEAD", cwd=clone)
+    (clone / "target/packages").mkdir(parents=True)
+    # Scripts that a step calls do not see these functions, so they use the real git.
+    stubs = "".join(f'{name}() {{ echo {name} "$@"; }}; ' for name in ("docker", "gh", "git", "npm", "sha256sum"))
+    return "".join(run_job(clone, job, stubs + "jq() { cat; }") for job in ("publish-images", "publish-files", "npm"))
+
+
+def run_job(clone, job, stubs):
+    """Runs the shell steps of a job of the workflow, after the functions in `stubs`. Returns their output."""
+    steps = yaml.safe_load((ROOT / ".github/workflows/release.yml").read_text())["jobs"][job]["steps"]
+    env = {"TAG": "v7.8.9", "IMAGE": IMAGE, "REPLACES": "4.3.1", "GITHUB_REPOSITORY_OWNER": OWNER}
+    env["GITHUB_OUTPUT"] = os.devnull
+    scripts = [f"{stubs}\n{step['run']}" for step in steps if "run" in step]
+    return "".join(run("bash -eo pipefail -c", [script], cwd=clone, env=env).stdout for script in scripts)
