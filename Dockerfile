@@ -2,15 +2,19 @@
 #
 #   docker build -t ottla .                      starts like apache/kafka; use --target confluent, bitnami or redpanda for the others
 
-FROM rust:1-slim AS build
+FROM docker.io/library/rust:1.95.0-slim-trixie AS build
 RUN apt-get update && apt-get install -y --no-install-recommends bash-static busybox-static ca-certificates
 WORKDIR /source
 COPY . .
-# Links statically, because the image has no C library.
-RUN target=$(rustc --print host-tuple) features=s3 \
-    && RUSTFLAGS='-C target-feature=+crt-static' \
-        cargo build --profile dist --features "$features" --locked --target "$target" \
+# Links statically, because the image has no C library. All clones share the caches, and Cargo would miss a change in a
+# file that is older than its last build. So `touch` makes it compile Ottla's crates again, and reuse only the others.
+RUN --mount=type=cache,id=ottla-registry,target=/usr/local/cargo/registry,sharing=locked \
+    --mount=type=cache,id=ottla-target,target=/source/target,sharing=locked \
+    target=$(rustc --print host-tuple) features=aws-lc,s3 \
+    && find src crates -type f -exec touch {} + \
     && packages/licenses /licenses "$features" "$target" \
+    && RUSTFLAGS='-C target-feature=+crt-static' \
+        cargo build -p ottla --profile dist --features "$features" --locked --target "$target" \
     && packages/image/lay-out /image "target/$target/dist/ottla" /licenses/*
 
 FROM scratch AS common

@@ -16,7 +16,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from harness import ROOT, Proxy, run, wait_until
 from support import slow
-from support.containers import Container, connect, default_command
+from support.containers import DOCKERFILE, Container, connect, default_command
 from support.licenses import assert_has_licenses
 
 pytestmark = [pytest.mark.isolated, pytest.mark.needs("bash-static", "busybox", "openssl")]
@@ -128,7 +128,8 @@ def test_records_survive_a_stop():
 @pytest.fixture
 def licenses(tmp_path):
     """Cargo may have to download crates, which an isolated test cannot."""
-    run(ROOT / "packages/licenses", tmp_path / "licenses", "s3", run("rustc --print host-tuple").stdout.strip())
+    features = re.search(r"features=(\S+)", DOCKERFILE)[1]
+    run(ROOT / "packages/licenses", tmp_path / "licenses", features, run("rustc --print host-tuple").stdout.strip())
     return list((tmp_path / "licenses").iterdir())
 
 
@@ -137,7 +138,7 @@ def test_image_has_its_licenses_and_adds_at_most_5_mb_to_the_program(licenses, t
     run(ROOT / "packages/image/lay-out", image, "/dev/null", *licenses)
     assert sum(path.lstat().st_size for path in image.rglob("*")) <= 5e6
     run("gunzip --recursive", image / "usr/share/doc/ottla")
-    assert_has_licenses(image / "usr/share/doc/ottla", has_aws_lc=False)
+    assert_has_licenses(image / "usr/share/doc/ottla")
 
 
 @pytest.mark.slow

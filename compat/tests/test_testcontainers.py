@@ -9,7 +9,7 @@ import pytest
 from harness import COMPAT, run
 from harness.install import build_tools, install
 from support import require
-from support.containers import DOCKERFILE, Podman, lay_out
+from support.containers import PODMAN_NEEDS, Podman
 
 # The modules behave differently for some names and versions. These versions do not exist, so nothing is downloaded.
 IMAGES = {
@@ -37,16 +37,10 @@ def program(request):
 
 @pytest.mark.slow
 @pytest.mark.isolated
-@pytest.mark.needs("root", "bash-static", "busybox", "deb:runc", "deb:iptables", "deb:netavark", "deb:podman")
-def test_module_starts_the_images(program, tmp_path):
-    # The program under test takes the place of the Dockerfile's first stage.
-    lay_out(tmp_path / "image")
-    stages = DOCKERFILE[DOCKERFILE.index("FROM scratch") :].replace("--from=build /image", "image")
-    # podman reports exposed ports as if they were published, and the module for Node.js waits for all of them.
-    (tmp_path / "Dockerfile").write_text(stages.replace("EXPOSE", "# EXPOSE"))
+@pytest.mark.needs(*PODMAN_NEEDS, "bash-static", "busybox")
+def test_module_starts_the_images(program):
     home, command = program
     with Podman() as podman:
-        for target, names in IMAGES.items():
-            podman.run("build --quiet --target", target, [f"--tag={name}" for name in names], tmp_path)
+        podman.build_with_program(IMAGES)
         output = run(command, cwd=home, env=VARIABLES | {"DOCKER_HOST": podman.url}, timeout=300).stdout
     assert {line.partition(" ")[0] for line in output.splitlines()} == {"PASS"}, output

@@ -21,6 +21,8 @@ WORKDIR = re.search(r"WORKDIR (.*)", STAGES["common"])[1]
 # The namespace of an ordinary user has only one user id.
 HAS_USERS = os.environ.get("OUTER_UID") == "0"
 
+PODMAN_NEEDS = "root", "deb:runc", "deb:iptables", "deb:netavark", "deb:podman"
+
 
 def lay_out(root):
     """Creates the image's files around the program under test, which may need libraries, unlike the image's own."""
@@ -123,6 +125,14 @@ def connect(containers):
         container.write("/etc/hosts", f"127.0.0.1 localhost\n{hosts}")
 
 
+def podman_config(dir):
+    # With the current limits, containers also start if this process may not raise them.
+    files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    limits = f'default_ulimits = ["nofile={files}:{files}", "nproc=4096:4096"]'
+    (dir / "containers.conf").write_text(f'[containers]\n{limits}\n[network]\nnetwork_backend = "netavark"\n')
+    return dir / "containers.conf"
+
+
 class Podman(Process):
     """A container engine with its own storage. The process serves Docker's API at `url`."""
 
@@ -130,10 +140,7 @@ class Podman(Process):
         super().__init__("podman")
         Path("/run/containers").mkdir(exist_ok=True)
         run("mount -t tmpfs tmpfs /run/containers")
-        # With the current limits, containers also start if this process may not raise them.
-        files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-        config = self.env["CONTAINERS_CONF"] = self.dir / "containers.conf"
-        config.write_text(f'[containers]\ndefault_ulimits = ["nofile={files}:{files}", "nproc=4096:4096"]\n')
+        self.env["CONTAINERS_CONF"] = podman_config(self.dir)
         self.command = ["podman", "--runtime=runc", "--root", self.dir / "storage", "--runroot", self.dir / "run"]
         self.url = f"unix://{self.dir}/docker.sock"
         self.spawn(self.command, "system service --time 0", self.url)
@@ -143,6 +150,16 @@ class Podman(Process):
 
     def run(self, *args, **options):
         return run(self.command, *args, env=self.env, **options)
+
+    def build_with_program(self, names_by_target):
+        """Builds targets of the Dockerfile. The program under test takes the place of its first stage."""
+        context = self.dir / "context"
+        lay_out(context / "image")
+        stages = DOCKERFILE[DOCKERFILE.index("FROM scratch") :].replace("--from=build /image", "image")
+        # podman reports exposed ports as if they were published, and Testcontainers for Node.js waits for all of them.
+        (context / "Dockerfile").write_text(stages.replace("EXPOSE", "# EXPOSE"))
+        for target, names in names_by_target.items():
+            self.run("build --quiet --target", target, [f"--tag={name}" for name in names], context)
 
     def close(self):
         """Removes the containers, whose control groups would outlast the namespaces."""

@@ -9,10 +9,10 @@ LINKED += ["\nobject_store 0.", "/NOTICE.txt", "\nglibc 2.", "GNU LESSER GENERAL
 NOT_LINKED = ["\nrcgen ", "\nserde_derive ", "\nlibgssapi ", "\nwindows-sys "]
 
 
-def assert_has_licenses(directory, has_aws_lc=True):
+def assert_has_licenses(directory):
     for name in "LICENSE", "NOTICE":
         assert (directory / name).read_text() == (ROOT / name).read_text()
     assert "Rust Standard Library" in (directory / "RUST-LICENSES.html").read_text()
     text = (directory / "THIRD-PARTY-LICENSES.txt").read_text()
     assert [part for part in LINKED + NOT_LINKED if part in text] == LINKED
-    assert text.count("/aws-lc/LICENSE\n") == has_aws_lc
+    assert text.count("/aws-lc/LICENSE\n") == 1
