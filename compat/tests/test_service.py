@@ -7,7 +7,7 @@ import pytest
 from harness import CACHE, ROOT, ottla, run, wait_until
 from harness.paths import cached
 from support import require
-from support.containers import Podman
+from support.containers import PODMAN_NEEDS, Podman
 
 pytestmark = [pytest.mark.slow, pytest.mark.isolated]
 
@@ -18,7 +18,7 @@ READ = f"ottla console-consumer {SERVER} --topic orders --partition 0 --offset 0
 
 @pytest.fixture
 def debian():
-    require("root", "deb:runc", "deb:podman", "deb:debootstrap")
+    require(*PODMAN_NEEDS, "deb:debootstrap")
     debootstrap = "debootstrap --variant=minbase --include=systemd-sysv bookworm"
     return cached(CACHE / "debian-bookworm", lambda root: run(debootstrap, root))
 
@@ -52,6 +52,14 @@ class Server(Podman):
 
     def pid(self):
         return int(self.shell("systemctl show --property MainPID --value ottla"))
+
+
+def test_share_groups_work_with_the_settings_of_the_package(debian):
+    with Server(debian) as server:
+        server.shell(f"systemctl start ottla; echo one | ottla console-producer {SERVER} --topic orders")
+        server.shell(f"ottla configs {SERVER} --alter --group workers --add-config share.auto.offset.reset=earliest")
+        read = f"ottla console-share-consumer {SERVER} --topic orders --group workers"
+        assert server.shell(f"{read} --max-messages 1 --timeout-ms 60000") == "one"
 
 
 def test_records_survive_an_upgrade_and_a_removal(debian):
