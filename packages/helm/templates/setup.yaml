@@ -1,6 +1,8 @@
 {{- /*
 Creates topics, ACLs and users. It is no hook: Helm would first wait for the pods of a parent chart, which may need
 these users to get ready. A job cannot be changed, so each revision has one with a new name.
+
+Topics come before the users, whose applications could otherwise create them with the defaults.
 */}}
 
 {{- define "ottla.setupCommands" }}
@@ -41,9 +43,19 @@ ottla configs $CONNECT --alter --user {{ $name }} --add-config-file /tmp/user.pr
 {{- end }}
 {{- end }}
 
+{{- /* Once the cluster answers, a mistake in one topic or user must not hold up the others. */}}
+{{- define "ottla.setupScript" }}
+ottla cluster cluster-id $CONNECT
+set +e
+trap 'failed=1' ERR
+{{- . }}
+exit ${failed:-0}
+{{- end }}
+
 {{- with include "ottla.setupCommands" . }}
+{{- $commands := include "ottla.setupScript" . }}
 {{- $env := include "ottla.setupPasswords" $ }}
-{{- $pod := dict "root" $ "component" "setup" "restartPolicy" "OnFailure" "commands" . "env" $env }}
+{{- $pod := dict "root" $ "component" "setup" "restartPolicy" "OnFailure" "commands" $commands "env" $env }}
 {{- $template := include "ottla.toolPod" $pod }}
 {{- $suffix := print $template $.Release.Revision | sha256sum | trunc 8 | print "-setup-" }}
 apiVersion: batch/v1
