@@ -4,6 +4,8 @@ import contextlib
 import json
 import uuid
 
+import yaml
+
 from .paths import COMPAT, ROOT
 from .process import run
 from .waiting import wait_until
@@ -88,10 +90,36 @@ class Namespace:
         secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": data}
         self.kubectl("apply --filename -", input=json.dumps(secret))
 
-    def deploy(self, values, options="--wait --wait-for-jobs"):
-        """Installs the release `ottla`, or changes these of its values."""
-        command = f"helm upgrade --install --reuse-values --values - --set image.repository={self.image} ottla"
-        self.run(command, CHART, options, input=json.dumps(values))
+    def deploy(self, values, options="--wait --wait-for-jobs", reuse="--reuse-values"):
+        """Installs the release `ottla`, or changes these of its values. Returns what Helm prints."""
+        command = f"helm upgrade --install {reuse} --values - --set image.repository={self.image} ottla"
+        return self.run(command, CHART, options, input=json.dumps(values))
+
+    def sync(self, values, others=(), wait=True):
+        """Renders and applies the chart and further objects as Argo CD does, to which an install is like an upgrade."""
+        command = f"helm template --skip-tests --values - --set image.repository={self.image} --namespace {self.name}"
+        objects = list(filter(None, yaml.safe_load_all(self.run(command, "ottla", CHART, input=json.dumps(values)))))
+        self._run_hooks(objects, "pre")
+        ordinary = [item for item in objects if not _annotation(item, "hook")]
+        self.kubectl("apply --filename -", input=yaml.dump_all([*others, *ordinary]))
+        names = {item["metadata"]["name"] for item in ordinary}
+        for service in self.get("services --selector app.kubernetes.io/instance=ottla")["items"]:
+            if service["metadata"]["name"] not in names:
+                self.kubectl("delete service", service["metadata"]["name"])
+        if wait:
+            self.wait_for_rollout()
+            self.kubectl("rollout status deploy/ottla-admin")
+            self._run_hooks(objects, "post")
+
+    def _run_hooks(self, objects, phase):
+        hooks = [item for item in objects if f"{phase}-" in _annotation(item, "hook")]
+        for hook in sorted(hooks, key=lambda item: int(_annotation(item, "hook-weight") or 0)):
+            job = f"job/{hook['metadata']['name']}"
+            self.kubectl("delete --ignore-not-found", job)
+            self.kubectl("create --filename -", input=json.dumps(hook))
+            ended = wait_until(lambda: self.get(job)["status"].get("conditions"), f"{job} ends", ROLLOUT_TIMEOUT, 1)
+            if ended[0]["type"].startswith("Fail"):
+                raise RuntimeError(f"{job} has failed: {self.kubectl('logs', job)}")
 
     def tool(self, command, **options):
         """Runs one of Ottla's tools in the admin pod."""
@@ -104,7 +132,7 @@ class Namespace:
 
     def ready_nodes(self):
         statuses = {id: pod["status"].get("containerStatuses") for id, pod in self.nodes().items()}
-        return {id for id, containers in statuses.items() if containers and containers[0]["ready"]}
+        return {id for id, containers in statuses.items() if containers and all(item["ready"] for item in containers)}
 
     def wait_for_rollout(self):
         self.kubectl(f"rollout status statefulset/ottla --timeout {ROLLOUT_TIMEOUT}s")
@@ -115,3 +143,7 @@ class Namespace:
     def print_state(self):
         print(self.kubectl("get pods,jobs,pvc"))
         print(self.kubectl("logs --selector app.kubernetes.io/name --prefix --tail 60 --ignore-errors", check=False))
+
+
+def _annotation(item, name):
+    return (item["metadata"].get("annotations") or {}).get(f"helm.sh/{name}", "")

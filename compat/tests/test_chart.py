@@ -14,7 +14,7 @@ pytestmark = pytest.mark.needs("helm")
 
 EVERYTHING = """
 replicas: 5
-image: {pullSecrets: [pull]}
+image: {pullSecrets: [pull], digest: 'sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef'}
 storage: {className: fast}
 config: {log.retention.ms: 2592000000, min.insync.replicas: 3, ssl.principal.mapping.rules: 'RULE:(\\w+)/$1/'}
 tls: {secret: tls}
@@ -31,6 +31,12 @@ tieredStorage: {url: 's3://bucket/prefix', secret: s3}
 monitoring: {serviceMonitor: true, alerts: true, labels: {team: data}}
 rackLabel: zone
 env: [{name: A, value: b}]
+extraVolumes: [{name: extra, configMap: {name: extra}}]
+extraVolumeMounts: [{name: extra, mountPath: /extra}, {name: data, mountPath: /data}]
+sidecars: [{name: agent, image: agent}]
+serviceAccountName: nodes
+networkPolicy: {enabled: true, http: [{namespaceSelector: {}}]}
+toolPodLabels: {team: data}
 podAnnotations: {a: b}
 podLabels: {a: b}
 nodeSelector: {a: b}
@@ -42,6 +48,12 @@ def render(values="", chart=CHART, release="ottla"):
     """The objects, by KIND/NAME."""
     output = run("helm template --namespace data --values -", release, chart, input=values).stdout
     return {f"{item['kind']}/{item['metadata']['name']}": item for item in yaml.safe_load_all(output) if item}
+
+
+def pods(objects):
+    """The pods and the templates of pods, by their components."""
+    found = [item if item["kind"] == "Pod" else item.get("spec", {}).get("template") for item in objects.values()]
+    return {pod["metadata"]["labels"]["app.kubernetes.io/component"]: pod for pod in found if pod}
 
 
 def settings(objects, id):
@@ -75,6 +87,7 @@ def test_further_nodes_are_only_brokers():
     [
         ("replicas: 5", False),
         ("topics: {orders: {}}", False),
+        ("config: {num.partitions: null}", False),
         ("lostVoters: [JEXY6aqzQY-32P5TStzaFg]", False),
         ("config: {num.partitions: 2}", True),
         ("external: {type: NodePort}", True),
@@ -95,6 +108,45 @@ def test_values_become_settings():
     assert node["ottla.remote.storage.url"] == "s3://bucket/prefix"
     assert node["advertised.listeners"].endswith(",EXTERNAL://k4.example:9094")
     assert objects["Service/ottla-4-external"]["metadata"]["annotations"] == {"host": "k4.example"}
+
+
+def test_all_pods_have_the_digest_and_only_their_own_labels_and_volumes():
+    found = pods(render(EVERYTHING))
+    assert found.keys() == {"node", "admin", "setup", "test", "check", "empty", "unregister"}
+    for component, pod in found.items():
+        container = pod["spec"]["containers"][0]
+        assert container["image"].endswith("@" + yaml.safe_load(EVERYTHING)["image"]["digest"])
+        assert ("team" in pod["metadata"]["labels"]) == (component != "node")
+        volumes = {volume["name"] for volume in pod["spec"]["volumes"]} | ({"data"} if component == "node" else set())
+        assert {mount["name"] for mount in container["volumeMounts"]} == volumes
+        assert ("extra" in volumes) == ("envFrom" in container) == (component in ("node", "admin", "check"))
+    # Only the hook may start without it.
+    assert {"name": "extra", "configMap": {"name": "extra"}} in found["node"]["spec"]["volumes"]
+    assert {"name": "extra", "configMap": {"name": "extra"}} in found["admin"]["spec"]["volumes"]
+
+
+def test_network_policy_opens_the_ports_between_nodes_only_to_the_release():
+    objects = render(EVERYTHING)
+    own, *others = objects["NetworkPolicy/ottla"]["spec"]["ingress"]
+    [peer] = own["from"]
+    for pod in pods(objects).values():
+        assert peer["podSelector"]["matchLabels"].items() <= pod["metadata"]["labels"].items()
+    assert {port["port"]: rule.get("from") for rule in others for port in rule["ports"]} == {
+        9092: [{"podSelector": {}}],
+        8081: [{"podSelector": {}}],
+        8080: [{"namespaceSelector": {}}],
+        9094: None,
+    }
+    assert render("networkPolicy: {enabled: true, clients: []}")["NetworkPolicy/ottla"]["spec"]["ingress"] == [own]
+    assert "NetworkPolicy/ottla" not in render()
+
+
+@pytest.mark.parametrize(
+    "values, warns", [("", False), ("auth: {secret: s}", True), ("{auth: {secret: s}, tls: {secret: t}}", False)]
+)
+def test_notes_warn_of_logins_without_tls(values, warns):
+    output = run("helm install ottla --dry-run=client --values -", CHART, input=values).stdout
+    assert ("password in clear text" in output.partition("\nNOTES:")[2]) == warns
 
 
 def test_names_in_acls_reach_the_tool_unchanged():
@@ -130,6 +182,7 @@ def test_chart_renders_the_same_as_a_subchart(tmp_path):
         ("replicaCount: 3", "replicaCount"),
         ("lostVoters: [1, 2]", "lostVoters"),
         ("replicas: 0", "replicas"),
+        ("image: {digest: latest}", "digest"),
         ("replicas: 2", "do not survive a lost volume"),
         ("config: {log.flush.interval.ms: 9223372036854775807}", "log.flush.interval.ms"),
         ("controllers: 2", "controllers"),

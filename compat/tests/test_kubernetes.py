@@ -5,6 +5,7 @@ import json
 import os
 import re
 import sys
+import warnings
 from pathlib import Path
 
 import pytest
@@ -18,6 +19,7 @@ from support.containers import image_archive
 pytestmark = [pytest.mark.slow, pytest.mark.needs("openssl", "curl")]
 only_local = pytest.mark.skipif("OTTLA_IMAGE" in os.environ, reason="needs the local Kubernetes")
 
+GUIDE = ROOT / "docs/operate/kubernetes.md"
 # Most outages take less than 2 s. This limit leaves room for a busy machine.
 MAX_OUTAGE = 8
 # It has the characters that mean something to shells, Kubernetes, properties and `ottla configs`.
@@ -42,10 +44,13 @@ VALUES = {
     "page": {"service": True},
     "config": {"offsets.topic.num.partitions": 6, "transaction.state.log.num.partitions": 6},
 }
+# A node refuses the first, and so does `--check-config`. The second fails only at a start, because the port is taken.
+INVALID = {"log.retention.hours": "7d"}
+UNUSABLE = {"ottla.schema.registry.listeners": "0.0.0.0:9091"}
 
 
 def test_commands_of_the_guide_work(namespace):
-    guide = (ROOT / "docs/operate/kubernetes.md").read_text().replace(".default.svc", f".{namespace.name}.svc")
+    guide = GUIDE.read_text().replace(".default.svc", f".{namespace.name}.svc")
     (namespace.dir / "packages").symlink_to(ROOT / "packages")
     for name, text in re.findall(r"(?ms)^```yaml file=(\S+)\n(.*?)^```", guide):
         (namespace.dir / name).write_text(text)
@@ -54,6 +59,142 @@ def test_commands_of_the_guide_work(namespace):
     for command in commands:
         output = namespace.run("sh -ec", [command], env={"IMAGE": namespace.image})
         assert command.partition("# prints: ")[2] in output
+    assert not list(namespace.dir.glob("*.key")), "keys must not be written into the clone"
+
+
+def test_upgrade_that_cannot_work_is_refused_before_a_pod_is_replaced(namespace):
+    namespace.deploy({"replicas": 1})
+    before = containers(namespace)
+    with pytest.raises(RuntimeError, match="pre-upgrade hooks failed"):
+        namespace.deploy({"config": INVALID}, options="")
+    assert "log.retention.hours: refused" in namespace.kubectl("logs job/ottla-check")
+    with pytest.raises(RuntimeError, match="cannot change the storage .* 'Larger volumes'"):
+        namespace.deploy({"storage": {"size": "20Gi"}})
+
+    namespace.run(re.search("kubectl delete statefulset .*", GUIDE.read_text())[0])
+    assert "delete pod" not in namespace.deploy({"storage": {"size": "20Gi"}})
+    assert "delete pod" not in namespace.deploy({})
+    assert containers(namespace) == before
+
+
+@pytest.mark.parametrize("config, options", [(INVALID, "--no-hooks"), (UNUSABLE, "")], ids=["no hooks", "undetected"])
+def test_wrong_setting_that_reaches_the_pods_stops_only_the_rollout(namespace, config, options):
+    namespace.deploy({"topics": {"orders": {}}})
+    namespace.deploy({"config": config}, options)
+    wait_until(lambda: restarts(namespace, 2), "the new pod has failed", ROLLOUT_TIMEOUT, 1)
+
+    namespace.kubectl("exec ottla-1 -- kill 1")
+    wait_until(lambda: restarts(namespace, 1) and 1 in namespace.ready_nodes(), "node 1 is back", ROLLOUT_TIMEOUT, 1)
+    namespace.kubectl("delete pod/ottla-0")
+    wait_until(lambda: namespace.ready_nodes() == {0, 1}, "node 0 is back", ROLLOUT_TIMEOUT, 1)
+    # This pod is next in the rollout, so Kubernetes gives it the new version.
+    namespace.kubectl("delete pod/ottla-1")
+    wait_until(lambda: restarts(namespace, 1), "its new pod has failed", ROLLOUT_TIMEOUT, 1)
+    wait_until(lambda: holders(namespace, "isr") == {0, 1, 2}, "all nodes are in sync", ROLLOUT_TIMEOUT, 1)
+    assert "producer_send_success" in namespace.tool("verifiable-producer --topic orders --max-messages 1")
+    assert namespace.ready_nodes() == {0}
+    assert "with its earlier settings" in namespace.kubectl("logs ottla-2")
+
+    namespace.deploy({"config": dict.fromkeys(config) | {"num.partitions": 2}}, reuse="--reset-then-reuse-values")
+    namespace.wait_for_rollout()
+    for id in range(3):
+        assert "num.partitions=2 " in namespace.tool(f"configs --describe --all --broker {id}")
+
+
+def test_correcting_a_setting_heals_a_cluster_that_has_never_started(namespace):
+    namespace.deploy({"config": INVALID}, options="")
+    wait_until(lambda: all(restarts(namespace, id) for id in range(3)), "all nodes have failed", ROLLOUT_TIMEOUT, 1)
+    assert "delete pod ottla-0 ottla-1 ottla-2" in namespace.deploy({"config": {"log.retention.hours": 1}}, options="")
+    namespace.wait_for_rollout()
+
+
+def test_rendered_chart_with_its_hooks_refuses_mistakes_and_empties_brokers(namespace):
+    login = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "node"}, "stringData": {"password": "secret"}}
+    account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "nodes"}}
+    values = {
+        "auth": {"secret": "node"},
+        "serviceAccountName": "nodes",
+        "env": [{"name": "A", "valueFrom": {"secretKeyRef": {"name": "node", "key": "password"}}}],
+        "extraVolumes": [{"name": "extra", "secret": {"secretName": "node"}}],
+        "extraVolumeMounts": [{"name": "extra", "mountPath": "/mnt/extra"}],
+    }
+    # The first hooks run before the objects exist that the values name.
+    namespace.sync(values | {"replicas": 5}, others=[login, account])
+    before = containers(namespace)
+    namespace.tool("topics --create --topic single --replica-assignment 4")
+    namespace.tool("verifiable-producer --topic single --max-messages 1")
+    namespace.tool("topics --create --topic wide --replication-factor 5")
+    for change, reason in [
+        ({"replicas": 5, "config": INVALID}, "log.retention.hours: refused"),
+        ({"replicas": 5, "auth": {"secret": "nod"}}, "the secret nod is missing"),
+        ({"replicas": 1}, "cannot change 'controllers=3"),
+        ({"replicas": 3}, "wide"),
+    ]:
+        with pytest.raises(RuntimeError, match=reason):
+            namespace.sync(values | change, wait=False)
+    assert len(namespace.ready_nodes()) == 5
+
+    namespace.tool("topics --delete --topic wide")
+    namespace.sync(values)
+    assert namespace.tool("get-offsets --topic single") == "single:0:1\n"
+    assert holders(namespace, "replicas") <= {0, 1, 2}
+    assert registered(namespace) == [0, 1, 2]
+    assert containers(namespace) == before
+
+
+def test_cluster_that_is_down_can_be_repaired_but_not_scaled_down(namespace):
+    values = {"replicas": 2, "controllers": 1}
+    namespace.sync(values)
+    namespace.sync(values | {"resources": {"requests": {"cpu": 10000}}}, wait=False)
+    namespace.kubectl("delete pod/ottla-0 pod/ottla-1")
+    wait_until(lambda: not namespace.ready_nodes(), "the cluster is down", interval=1)
+    with pytest.raises(RuntimeError, match="These brokers must be empty before they stop: 1"):
+        namespace.sync(values | {"replicas": 1}, wait=False)
+    namespace.sync(values, wait=False)
+    namespace.kubectl("delete --ignore-not-found pod/ottla-0 pod/ottla-1")
+    namespace.wait_for_rollout()
+
+
+def test_rollback_empties_brokers(namespace):
+    namespace.deploy({"replicas": 1, "controllers": 1})
+    namespace.deploy({"replicas": 2, "config": {"default.replication.factor": 1}})
+    namespace.tool("topics --create --topic single --replica-assignment 1")
+    namespace.tool("verifiable-producer --topic single --max-messages 1")
+    namespace.run("helm rollback ottla --wait")
+    assert namespace.tool("get-offsets --topic single") == "single:0:1\n"
+    assert registered(namespace) == [0]
+
+
+def test_mistake_in_a_topic_holds_up_no_other_topic_and_no_user(namespace):
+    namespace.set_secret("login", {"password": "secret"})
+    auth = {"secret": "login", "users": {"shop": {"secret": "login"}}}
+    topics = {"mistyped": {"config": {"retention.mss": 1}}, "orders": {}}
+    notes = namespace.deploy({"replicas": 1, "auth": auth, "topics": topics}, options="--wait")
+    wait_until(lambda: "shop" in namespace.tool("configs --describe --entity-type users"), "it exists", interval=1)
+    assert namespace.tool("topics --list").split() == ["orders"]
+    log = re.search("kubectl .* logs .*", notes)[0]
+    wait_until(lambda: "retention.mss" in namespace.run(log, check=False), "the log names the mistake", interval=1)
+    assert not namespace.get("jobs")["items"][0]["status"].get("succeeded")
+
+
+def test_extra_volumes_sidecars_and_credentials_reach_their_pods(namespace):
+    namespace.set_secret("s3", {"AWS_ACCESS_KEY_ID": "key"})
+    namespace.kubectl("create serviceaccount nodes")
+    mount = {"name": "extra", "mountPath": "/mnt/extra"}
+    sidecar = {
+        "name": "agent",
+        "image": f"{namespace.image}:next",
+        "command": ["sh", "-c", "trap exit TERM; sleep infinity & wait"],
+        "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
+        "volumeMounts": [mount],
+    }
+    extras = {"extraVolumes": [{"name": "extra", "secret": {"secretName": "s3"}}], "extraVolumeMounts": [mount]}
+    access = {"tieredStorage": {"secret": "s3"}, "serviceAccountName": "nodes", "networkPolicy": {"enabled": True}}
+    namespace.deploy({"replicas": 1, "sidecars": [sidecar]} | extras | access)
+    for container in "ottla-0 --container kafka", "ottla-0 --container agent", "deploy/ottla-admin":
+        assert namespace.kubectl(f"exec {container} -- cat /mnt/extra/AWS_ACCESS_KEY_ID") == "key"
+    assert namespace.kubectl("exec deploy/ottla-admin -- sh -c 'echo $AWS_ACCESS_KEY_ID'") == "key\n"
+    assert {pod["spec"]["serviceAccountName"] for pod in namespace.get("pods")["items"]} == {"nodes"}
 
 
 def test_rendered_chart_with_one_node_can_be_applied_and_changed(namespace):
@@ -84,11 +225,18 @@ def test_rack_is_the_zone_of_the_machine(namespace):
     assert "rack: local" in namespace.tool("broker-api-versions")
 
 
+def test_node_without_the_label_for_its_rack_says_so_and_does_not_start(namespace):
+    namespace.deploy({"replicas": 1, "rackLabel": "example.com/rack"}, options="")
+    message = "lacks the label example.com/rack"
+    wait_until(lambda: message in namespace.kubectl("logs ottla-0", check=False), "the node says why", interval=1)
+    wait_until(lambda: restarts(namespace, 0), "it has ended", interval=1)
+
+
 class TestSecureCluster:
     """These tests share three nodes with TLS, SCRAM and ACLs. The load comes from outside, through node ports."""
 
     def test_values_take_effect(self, release):
-        release.run("helm test ottla")
+        assert "Avg latency" in release.run("helm test ottla --logs")
         [topic] = json.loads(release.tool("topics --describe --topic private --output json"))
         assert topic["configs"].items() >= {"cleanup.policy": "compact,delete", "retention.ms": "2592000000"}.items()
         assert "<title>" in release.kubectl("exec deploy/ottla-admin -- curl http://ottla-page:8080/")
@@ -162,7 +310,7 @@ class TestSecureCluster:
         assert release.tool("get-offsets --topic single") == "single:0:1\n"
         release.tool("topics --delete --topic single")
         assert holders(release, "replicas") == {0, 1, 2}
-        assert re.findall(r"(?m)^\d+", release.tool("cluster list-endpoints --include-fenced-brokers")) == list("012")
+        assert registered(release) == [0, 1, 2]
         assert containers(release) == before
 
     # A rollout begins with node 2. If another one is behind then, writes must wait until node 2 is back.
@@ -184,15 +332,18 @@ class TestSecureCluster:
         cluster_id = release.tool("cluster cluster-id")
         with running(load):
             pass
-        lose_volumes(release, 1, 2)
-        advice = re.compile(r"ottla.quorum.lost.voters=([\w,-]+)")
-        for id in 1, 2:
-            lost = wait_until(lambda: advice.search(release.kubectl(f"logs ottla-{id}", check=False)), interval=1)[1]
-        assert release.ready_nodes() <= {0}
+        lose_volumes(release, 0, 2)
+        advice = re.compile(r"what node (\d) has, restart it with ottla.quorum.lost.voters=([\w,-]+)")
+        for id in 0, 2:
+            found = wait_until(lambda: advice.search(release.kubectl(f"logs ottla-{id}", check=False)), interval=1)
+        assert release.ready_nodes() <= {1}
 
-        release.deploy({}, options=f"--set lostVoters={{{lost}}}")
-        release.kubectl("delete pod/ottla-0")
+        release.deploy({}, options=f"--set lostVoters={{{found[2]}}}")
+        release.kubectl(f"delete pod/ottla-{found[1]}")
         release.wait_for_rollout()
+        for options in "--set lostVoters=null", "", "--set-json lostVoters=[]":
+            release.deploy({}, options)
+        assert found[2] not in release.kubectl("get configmap/ottla --output yaml")
         assert release.tool("cluster cluster-id") == cluster_id
         load.do("verify")
         with running(load):
@@ -206,7 +357,12 @@ def kubernetes(tmp_path_factory):
         yield Kubernetes(image)
         return
     if not Path("/sys/fs/cgroup/memory").is_dir():
-        pytest.skip("needs cgroup v1, or a cluster in KUBECONFIG and OTTLA_IMAGE")
+        reason = "The chart was not tested on a kubelet. That needs cgroup v1, or KUBECONFIG and OTTLA_IMAGE."
+        warnings.warn(reason, stacklevel=1)
+        if summary := os.environ.get("GITHUB_STEP_SUMMARY"):
+            with open(summary, "a") as file:
+                print(f"> [!WARNING]\n> {reason}\n", file=file)
+        pytest.skip(reason)
     require("root", "micromamba", "bash-static", "busybox")
     version = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"]
     with LocalKubernetes(tmp_path_factory.mktemp("kubernetes") / "state") as local:
@@ -319,6 +475,15 @@ def brokers(release):
 def containers(release):
     """These ids change if one of the first three nodes restarts."""
     return [pod["status"]["containerStatuses"][0]["containerID"] for id, pod in release.nodes().items() if id < 3]
+
+
+def restarts(release, id):
+    statuses = release.nodes().get(id, {}).get("status", {}).get("containerStatuses", [])
+    return sum(status["restartCount"] for status in statuses)
+
+
+def registered(release):
+    return sorted(map(int, re.findall(r"(?m)^\d+", release.tool("cluster list-endpoints --include-fenced-brokers"))))
 
 
 def holders(release, field, options=""):

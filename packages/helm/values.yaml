@@ -10,6 +10,8 @@ image:
   repository: ottla
   # The default is the chart's appVersion.
   tag: ""
+  # Such as sha256:0123... It decides which image runs, whatever the tag says.
+  digest: ""
   pullPolicy: IfNotPresent
   # Names of secrets.
   pullSecrets: []
@@ -64,6 +66,16 @@ external:
   annotations: {}
   loadBalancerSourceRanges: []
 
+# Admits only these to the nodes, besides the chart's own pods. Each is a list like `from` of a NetworkPolicy. The port
+# for access from outside stays open to all.
+networkPolicy:
+  enabled: false
+  # For Kafka's protocol and the schema registry. The default is all pods of the namespace.
+  clients: [{podSelector: {}}]
+  # For the metrics and the page:
+  #   [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}].
+  http: []
+
 page:
   # Adds the service NAME-page. The pods always serve the page, on the port of their metrics.
   service: false
@@ -92,9 +104,11 @@ balance:
   # Bytes per second and broker for moving replicas, also when scaling down.
   throttle: 50MB
 
-# The label of the pod that has its `broker.rack`, such as topology.kubernetes.io/zone.
+# The label of the pod that has its `broker.rack`, such as topology.kubernetes.io/zone. A new node without it does not
+# start.
 rackLabel: ""
-# The labels of machines over which the nodes are spread, each with what happens if that is impossible.
+# The labels of machines over which the nodes are spread, each with what happens if that is impossible. They are
+# spread evenly, not one to each: with only two machines, one has two controllers, and its failure stops the cluster.
 spread:
   kubernetes.io/hostname: DoNotSchedule
   topology.kubernetes.io/zone: ScheduleAnyway
@@ -120,16 +134,24 @@ podSecurityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 
-# For the pods of the nodes. `config` can refer to a variable of `env` as ${env:NAME}.
+# For the pods of the nodes.
 affinity: {}
-env: []
 podAnnotations: {}
 podLabels: {}
 priorityClassName: ""
-serviceAccountName: ""
+# Further containers. They can mount `extraVolumes`, and the node's volume `data`.
+sidecars: []
 terminationGracePeriodSeconds: 120
 
+# For the nodes and the admin pod. The job that checks new settings gets these, too, except for the service account.
+# `config` can refer to a variable of `env` as ${env:NAME}.
+env: []
+extraVolumes: []
+extraVolumeMounts: []
+serviceAccountName: ""
+
 # For the admin pod and the jobs.
+toolPodLabels: {}
 toolResources:
   requests: {cpu: 10m, memory: 32Mi}
   limits: {memory: 512Mi}

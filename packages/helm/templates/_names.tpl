@@ -22,6 +22,12 @@
 controllers={{ include "ottla.controllers" . }} protocol={{ include "ottla.protocol" . }}
 {{- end }}
 
+{{/* What a StatefulSet cannot change. */}}
+{{- define "ottla.storage" -}}
+{{- $storage := .Values.storage -}}
+{{ if $storage.persistent }}size={{ $storage.size }} className={{ $storage.className }}{{ else }}none{{ end }}
+{{- end }}
+
 {{/* Takes the root and a component. */}}
 {{- define "ottla.selector" -}}
 app.kubernetes.io/name: {{ (first .).Chart.Name }}

@@ -97,7 +97,7 @@ advertised.listeners: {{ $advertised }}
   {{- if or (hasKey $fixed $key) (has $key (list "broker.id" "controller.quorum.voters" "metadata.log.dir")) }}
     {{- fail (printf "config must not have %s, because the chart manages it" $key) }}
   {{- end }}
-  {{- $_ := set $settings $key $value }}
+  {{- if not (kindIs "invalid" $value) }}{{ $_ := set $settings $key $value }}{{ end }}
 {{- end }}
 {{- include "ottla.properties" $fixed }}
 {{- include "ottla.properties" $settings }}

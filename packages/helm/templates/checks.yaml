@@ -29,6 +29,12 @@
 {{- if ne $current $wanted }}
   {{- fail (printf "an upgrade cannot change '%s' to '%s'; see docs/operate/kubernetes.md" $current $wanted) }}
 {{- end }}
+{{- $wanted = include "ottla.storage" . }}
+{{- $current = dig "metadata" "annotations" "ottla/storage" $wanted $running }}
+{{- if ne $current $wanted }}
+  {{- $help := "see 'Larger volumes' in docs/operate/kubernetes.md" }}
+  {{- fail (printf "an upgrade cannot change the storage from '%s' to '%s'; %s" $current $wanted $help) }}
+{{- end }}
 {{- /*
 Kubernetes begins a rollout with the last pod, even if another one is not ready. A cluster that is down, or stuck in a
 rollout, must still get its fix.

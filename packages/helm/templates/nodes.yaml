@@ -1,6 +1,6 @@
 {{- /*
 All nodes are in one StatefulSet, because two would roll at the same time and stop two replicas of a partition. Each pod
-reads the file with its name, which has its id, roles and addresses.
+reads the file with its name, which has its id, roles and addresses. _start.tpl says when it does not.
 */}}
 {{- $name := include "ottla.name" . }}
 {{- $selector := include "ottla.selector" (list . "node") | fromYaml }}
@@ -12,11 +12,11 @@ data:
     {{- include "ottla.toolSettings" . | fromYaml | include "ottla.properties" | trim | nindent 4 }}
   {{- range until (int .Values.replicas) }}
   {{ $name }}-{{ . }}.properties: |
+    #settings={{ include "ottla.settingsHash" $ }}
     {{- include "ottla.serverProperties" (list $ .) | trim | nindent 4 }}
-    {{- with $.Values.lostVoters }}
-    ottla.quorum.lost.voters={{ join "," . }}
-    {{- end }}
   {{- end }}
+  lost-voters: {{ .Values.lostVoters | default list | join "," | quote }}
+  quorum: {{ include "ottla.quorum" . }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -25,11 +25,15 @@ metadata:
   annotations:
     ottla/pod: {{ include "ottla.nodePod" . | sha256sum | quote }}
     ottla/quorum: {{ include "ottla.quorum" . }}
+    ottla/storage: {{ include "ottla.storage" . | quote }}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-nodes
   # No node gets ready alone. A rollout still replaces one pod at a time.
   podManagementPolicy: Parallel
+  # Without this line, Kubernetes adds `partition: 0`, and then gives every pod that is deleted in a rollout the new
+  # version. With it, that happens only to the pod that is next anyway.
+  updateStrategy: {type: RollingUpdate}
   selector: {matchLabels: {{ toJson $selector }}}
   template: {{- include "ottla.nodePod" . | nindent 4 }}
   {{- if .Values.storage.persistent }}
@@ -58,8 +62,7 @@ spec:
 metadata:
   labels: {{ merge (dict) $selector .Values.podLabels | toJson }}
   annotations:
-    # New settings start a rollout. Only the first node's file counts, so that scaling does not.
-    ottla/settings: {{ include "ottla.serverProperties" (list . 0) | sha256sum | quote }}
+    ottla/settings: {{ include "ottla.settingsHash" . | quote }}
     {{- with .Values.podAnnotations }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
   {{- include "ottla.pod" . | nindent 2 }}
@@ -80,12 +83,18 @@ spec:
     # Strimzi's dashboards select containers by this name.
     - name: kafka
       {{- include "ottla.container" . | nindent 6 }}
-      command: [ottla, --config, /etc/ottla/config/$(POD_NAME).properties]
+      command:
+        - bash
+        - -ec
+        - |
+          {{- include "ottla.start" . | trim | nindent 10 }}
       env:
         - name: POD_NAME
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
         - name: HOST_IP
           valueFrom: {fieldRef: {fieldPath: status.hostIP}}
+        - name: LOST_VOTERS
+          valueFrom: {configMapKeyRef: {name: {{ $name }}, key: lost-voters}}
         {{- with .Values.rackLabel }}
         - name: RACK
           valueFrom: {fieldRef: {fieldPath: "metadata.labels['{{ . }}']"}}
@@ -101,6 +110,17 @@ spec:
       ports:
         - {name: client, containerPort: 9092}
         - {name: http, containerPort: 8080}
+      startupProbe:
+        exec:
+          command:
+            - bash
+            - -ec
+            - |
+              {{- include "ottla.confirmStart" . | trim | nindent 14 }}
+        periodSeconds: 2
+        timeoutSeconds: 10
+        # A node may need days to catch up.
+        failureThreshold: 1000000000
       readinessProbe:
         httpGet: {port: http, path: /ready}
         periodSeconds: 2
@@ -117,6 +137,8 @@ spec:
         {{- if .Values.tls.secret }}
         - {name: tls, mountPath: /etc/ottla/tls}
         {{- end }}
+        {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 8 }}{{ end }}
+    {{- with .Values.sidecars }}{{ toYaml . | nindent 4 }}{{ end }}
   volumes:
     - {name: config, configMap: {name: {{ $name }}}}
     - {name: tmp, emptyDir: {}}
@@ -126,4 +148,5 @@ spec:
     {{- if not .Values.storage.persistent }}
     - {name: data, emptyDir: {}}
     {{- end }}
+    {{- with .Values.extraVolumes }}{{ toYaml . | nindent 4 }}{{ end }}
 {{- end }}
