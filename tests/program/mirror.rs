@@ -266,7 +266,7 @@ fn a_first_copy_that_retention_overtakes_begins_later_even_after_a_restart() {
 }
 
 #[test]
-fn doctor_knows_mirrored_transactions_and_nobody_can_abort_them() {
+fn doctor_knows_mirrored_transactions_and_an_abort_by_hand_is_refused() {
     let (mut old, mut new) = (Node::start(&[]), Node::start(&[]));
     old.create("t", &[FOREVER]);
     let mut producer = Producer::begin(&mut old.client, "p");

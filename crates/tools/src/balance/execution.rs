@@ -38,7 +38,7 @@ pub struct Execution {
 }
 
 impl Execution {
-    /// Unless the command `is_attended`, nobody reads a warning, so it makes no move that blocks writes.
+    /// Only a command that `is_attended` may block writes, because its user reads the warning.
     pub async fn connect(options: &ArgMatches, goal: Goal, is_attended: bool) -> Result<Execution, ToolExit> {
         let servers = Bootstrap::Brokers(text(options, "bootstrap-server").unwrap_or_default());
         let mut client = connect(&servers, text(options, "command-config"))?;

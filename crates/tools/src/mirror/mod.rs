@@ -186,14 +186,15 @@ fn settings(options: &ArgMatches) -> Result<Settings, ToolExit> {
         }
         None => None,
     };
+    let copies_groups = options
+        .get_raw("groups")
+        .into_iter()
+        .flatten()
+        .any(|text| !text.is_empty());
     Ok(Settings {
         topics: pattern("topics")?,
         excluded_topics: options.get_one("exclude").cloned(),
-        groups: Some(pattern("groups")?).filter(|_| {
-            options
-                .get_raw("groups")
-                .is_some_and(|mut text| text.all(|text| !text.is_empty()))
-        }),
+        groups: copies_groups.then_some(pattern("groups")?),
         replication_factor: options.get_one("replication-factor").copied(),
         copies_acls: options.get_flag("acls"),
         copy_schemas,
@@ -278,17 +279,14 @@ fn serve_metrics(options: &ArgMatches, mirror: &Mirror) -> Result<Tasks<()>, Too
 
 async fn promote(options: &ArgMatches, target: Client, settings: Arc<Settings>) -> Result<(), ToolExit> {
     let mut target = Leaders::new(target);
-    let source = text(options, "from").map(|_| client(options, "from", "from-config"));
-    let source = source.transpose()?;
-    let Some(mut source) = source
-        .as_ref()
-        .filter(|_| !options.get_flag("force"))
-        .map(Client::another)
-    else {
-        let from = source.as_ref().map(|source| source.settings().bootstrap.as_slice());
+    let source = || client(options, "from", "from-config");
+    if options.get_flag("force") {
+        let named = options.contains_id("from").then(source).transpose()?;
+        let from = named.as_ref().map(|named| named.settings().bootstrap.as_slice());
         let topics = promote::mirrors(&mut target, from, &settings).await?;
         return make_writable(options, &mut target, &topics).await;
-    };
+    }
+    let mut source = source()?;
     let mirror = Mirror::start(source.another(), target.client.another(), settings.clone()).await?;
     let mut display = Display::new();
     let topics = promote::catch_up(mirror, |progress, obstacle| display.show(progress, Some(obstacle))).await?;
