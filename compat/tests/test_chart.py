@@ -197,6 +197,8 @@ def test_chart_renders_the_same_as_a_subchart(tmp_path):
         ("auth: {secret: s, users: {node: {secret: s}}}", "node"),
         ("auth: {secret: s, users: {shop: {secret: s, acls: [{operations: [Read]}]}}}", "acls"),
         ("external: {type: LoadBalancer}", "external.host"),
+        ("config: {broker.session.timeout.ms: 100}", "must be longer than broker.heartbeat.interval.ms"),
+        ("config: {authorizer.class.name: StandardAuthorizer}", "would refuse the nodes themselves"),
         ("monitoring: {alerts: true}", "needs monitoring.serviceMonitor"),
     ],
 )

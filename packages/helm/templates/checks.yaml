@@ -18,6 +18,17 @@
 {{- if and .Values.monitoring.alerts (not .Values.monitoring.serviceMonitor) }}
   {{- fail "monitoring.alerts needs monitoring.serviceMonitor" }}
 {{- end }}
+{{- /* With these settings, the nodes would get ready and then serve no client. */}}
+{{- $config := .Values.config | default dict }}
+{{- $session := get $config "broker.session.timeout.ms" | default 9000 | int }}
+{{- if le $session (get $config "broker.heartbeat.interval.ms" | default 2000 | int) }}
+  {{- fail "broker.session.timeout.ms must be longer than broker.heartbeat.interval.ms, which is 2000 by default" }}
+{{- end }}
+{{- $allowsAll := eq (get $config "allow.everyone.if.no.acl.found" | toString | lower) "true" }}
+{{- $hasRights := or .Values.auth.secret $allowsAll (get $config "super.users") }}
+{{- if and (get $config "authorizer.class.name") (not $hasRights) }}
+  {{- fail "an authorizer would refuse the nodes themselves; set auth.secret, which turns on logins and ACLs" }}
+{{- end }}
 {{- range $topic, $fields := .Values.topics }}
   {{- if gt (int $fields.replicationFactor) (int $.Values.replicas) }}
     {{- fail (printf "the replicationFactor of the topic %s is higher than replicas" $topic) }}
