@@ -70,7 +70,8 @@ def source():
     """Its topics are compacted, and stay as they are. The second half of `cleaned` is left for the target's cleaner."""
     with Cluster(1, 0, SETTINGS) as cluster:
         for topic, count in ("mirrored", COUNT), ("cleaned", COUNT // 2), ("tiered", COUNT):
-            cluster.create_topic(topic, "--config internal.segment.bytes=1000 --config retention.ms=-1")
+            configs = "internal.segment.bytes=1000", "retention.ms=-1", "compression.type=gzip"
+            cluster.create_topic(topic, " ".join(f"--config {config}" for config in configs))
             write_twice(cluster.node(1), topic, range(count))
             compact(cluster, topic, VALUES[:count])
             cluster.tool(f"configs --alter --topic {topic} --add-config cleanup.policy=delete")
@@ -83,10 +84,12 @@ def write_twice(node, topic, numbers):
     for number in numbers:
         key = str(number).encode()
         # The cleaner leaves the last segment alone.
-        for old in range(number % 7 if number + 15 < numbers.stop else 0):
+        is_compacted = number + 15 < numbers.stop
+        for old in range(number % 7 if is_compacted else 0):
             producer = (1000 + 10 * number + old, 0, 0) if old % 3 == 1 else ()
             node.write(topic, encode_batch([(key, b"old")], *producer))
-        node.write(topic, encode_batch([(key, key)]))
+        # This batch loses its last record.
+        node.write(topic, encode_batch([(key, key)] + [(str(number + 1).encode(), b"old")] * is_compacted))
 
 
 def compact(cluster, topic, values):

@@ -23,8 +23,8 @@ pub struct LogSlice {
     pub range: Option<FileRange>,
     /// Base offset of the first batch, which may be below the requested offset.
     pub first_offset: Offset,
-    /// Whether the first batch has no records.
-    begins_empty: bool,
+    /// The size of the first batch.
+    first_size: u64,
     /// The log's segments at the time of the read; `range` belongs to one of them. Compaction may have replaced them
     /// since. The new segments have these offsets at other positions, and may lack aborted transactions whose records
     /// are still in `range`.
@@ -36,7 +36,7 @@ impl LogSlice {
         LogSlice {
             range,
             first_offset: first.base_offset,
-            begins_empty: first.batch_end - first.position == HEADER_SIZE as u64,
+            first_size: first.batch_end - first.position,
             segments: Some(segments),
         }
     }
@@ -77,7 +77,7 @@ impl LogSlice {
     /// `None` unless all complete batches are empty. Otherwise the offset after them, and after the empty ones that follow
     /// in their segment.
     pub fn end_of_empty_batches(&self) -> Result<Option<Offset>, ReadError> {
-        let Some(range) = self.range.as_ref().filter(|_| self.begins_empty) else {
+        let Some(range) = self.range.as_ref().filter(|_| self.first_size == HEADER_SIZE as u64) else {
             return Ok(None);
         };
         let Some([segment, ..]) = self.segments_from_source() else {
@@ -96,6 +96,16 @@ impl LogSlice {
             }),
         )?;
         Ok(end)
+    }
+
+    /// The bytes of the first batch.
+    pub fn first_batch(&self) -> io::Result<Bytes> {
+        let mut first = self.clone();
+        first
+            .range
+            .iter_mut()
+            .for_each(|range| range.length = self.first_size as u32);
+        first.bytes()
     }
 
     /// The parts of the range that remain if each empty batch that follows another one is left out.
@@ -231,7 +241,7 @@ impl Log {
         let nothing = LogSlice {
             range: None,
             first_offset: from,
-            begins_empty: false,
+            first_size: 0,
             segments: None,
         };
         let view = self.view(from, up_to);
@@ -279,7 +289,7 @@ impl Log {
             return Ok(Some(LogSlice {
                 range: None,
                 first_offset: from,
-                begins_empty: false,
+                first_size: 0,
                 segments: Some(self.segments()),
             }));
         }

@@ -56,7 +56,7 @@ pub struct ReadMode {
     /// Whether this broker may serve partitions that it only follows.
     pub any_replica: bool,
     /// Whether the consumer may be kafka-go. It goes back to offset 1 after a response of empty batches, and panics at two
-    /// of them in a row.
+    /// of them in a row. It also stays in a compressed batch whose last records were compacted.
     pub needs_records: bool,
     /// Whether it is a consumer that surely passes a transaction marker.
     pub skips_markers: bool,

@@ -9,7 +9,7 @@
 //! batch is always written in the leader epoch in which it was admitted.
 
 mod invariants;
-mod read;
+pub(super) mod read;
 
 use crate::replication::brokers::Brokers;
 use crate::replication::damage::LastFetched;

@@ -1,6 +1,7 @@
 //! Remote storage as requests see it. `tiering` does the work in the background, and keeps this state up to date.
 
 use crate::replication::follower::FollowerProgress;
+use crate::replication::partition::read::end_of_passed_batch;
 use crate::replication::partition::{FetchIsolation, Partition, Position, ReadRequest};
 use crate::replication::quota::Quota;
 use bytes::Bytes;
@@ -258,7 +259,12 @@ impl Partition {
                     read => Poll::Ready(read),
                 };
             };
-            match end_of_empty_batches(&records.batches) {
+            let passed = || {
+                reading
+                    .needs_records
+                    .then(|| end_of_passed_batch(&records.batches, wanted.offset))?
+            };
+            match end_of_empty_batches(&records.batches).or_else(passed) {
                 Some(end) if end < reading.upto.offset_in(&log) => wanted.offset = end,
                 _ => break records,
             }

@@ -7,6 +7,8 @@ use ottla_disk::log::{Log, LogSlice, ReadError};
 use ottla_messages::fetch_response::{AbortedTransaction, EpochEndOffset, PartitionData};
 use ottla_messages::file_range::FileRange;
 use ottla_messages::writer::Records;
+use ottla_records::Batch;
+use ottla_system::blocking::may_take_long;
 use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, Offset};
 
@@ -136,12 +138,16 @@ impl Partition {
                 continue;
             }
             let (slice, failed) = (read?, move |error| self.read_failed(error, offset));
-            match slice.end_of_empty_batches().map_err(failed)? {
+            let is_careful = reading.needs_records && log.settings().may_have_empty_batches;
+            let mut end = slice.end_of_empty_batches().map_err(failed)?;
+            if is_careful && end.is_none() && slice.first_offset < offset {
+                let first = may_take_long(|| slice.first_batch()).map_err(|error| failed(error.into()))?;
+                end = end_of_passed_batch(&first, offset);
+            }
+            match end {
                 Some(end) if offset < end && end < reading.upto.offset_in(log) => offset = end,
                 Some(_) if reading.needs_records => return Ok(Vec::new()),
-                None if reading.needs_records && log.settings().may_have_empty_batches => {
-                    return slice.without_repeated_empty_batches().map_err(failed);
-                }
+                None if is_careful => return slice.without_repeated_empty_batches().map_err(failed),
                 _ => return Ok(Vec::from_iter(slice.range)),
             }
         }
@@ -210,6 +216,19 @@ impl Partition {
         });
         Ok(told.collect())
     }
+}
+
+/// The offset after the first batch, if compaction has removed all its records from `offset` on.
+pub(in crate::replication) fn end_of_passed_batch(bytes: &[u8], offset: Offset) -> Option<Offset> {
+    let batch = Batch::parse(bytes).filter(|batch| batch.header.count <= batch.header.last_offset_delta)?;
+    let mut is_passed = true;
+    let scanned = may_take_long(|| {
+        batch.scan_records(|record| {
+            is_passed &= record.offset < offset;
+            is_passed
+        })
+    });
+    (scanned.is_ok() && is_passed).then(|| batch.header.next_offset())
 }
 
 /// Where the follower's log diverges from this one, if it does (KIP-595).
