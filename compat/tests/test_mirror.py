@@ -185,6 +185,7 @@ def test_a_topic_at_its_retention_limit_is_copied_while_producers_write(kind, en
     mirror.do("promote")
     assert all_offsets(target, "full") == all_offsets(source, "full")
     copies, originals = (read_with_librdkafka(cluster, "full") for cluster in (target, source))
+    # Since the promotion, each side deletes by itself.
     starts = all_offsets(target, "full", EARLIEST)
     assert {record[:3] for record in copies} >= {r[:3] for r in originals if r.offset >= starts[r.partition]}
 

@@ -9,6 +9,8 @@ use crate::support::users::AUTHORIZER;
 use crate::support::{Broker, Start, TestFolder, tool};
 use ottla_messages::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource, AlterableConfig};
 use ottla_messages::alter_configs_response::AlterConfigsResponse;
+use ottla_messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
+use ottla_messages::delete_records_response::DeleteRecordsResponse;
 use ottla_records::compress::Compression;
 use ottla_records::{BatchBuilder, BatchSpec};
 use ottla_types::ErrorCode;
@@ -263,6 +265,58 @@ fn a_first_copy_that_retention_overtakes_begins_later_even_after_a_restart() {
             .ok()
             .filter(|stable| *stable == 6)
     });
+}
+
+#[test]
+fn a_partition_that_was_empty_has_caught_up_and_must_miss_nothing() {
+    let (mut old, mut new) = (Node::start(&[]), Node::start(&[]));
+    old.create("t", &[FOREVER]);
+    let mirror = Mirror::start(&old, new.broker.port, "");
+    until_same(&mut old, &mut new, "t", 0);
+    drop(mirror);
+    ["missed", "last"].iter().for_each(|key| old.write("t", key));
+    old.delete_before("t", 1);
+    for command in ["status", "verify", "promote"] {
+        ends_with(&old, &new, command, 1, "has deleted the offsets 0-0");
+    }
+}
+
+#[test]
+fn a_mirror_keeps_all_that_its_source_keeps() {
+    let quick = [
+        ("log.retention.check.interval.ms", "20"),
+        ("log.initial.task.delay.ms", "0"),
+    ];
+    let (mut old, mut new) = (Node::start(&[]), Node::start(&quick));
+    old.create("t", &[FOREVER]);
+    ["first", "second"].iter().for_each(|key| old.write("t", key));
+    let mirror = Mirror::start(&old, new.broker.port, "");
+    until_same(&mut old, &mut new, "t", 0);
+    drop(mirror);
+    assert_eq!(new.replace_configs("t", &[("retention.ms", "1")]), 0);
+    // Retention has visited all topics once it has emptied this one twice.
+    new.create("own", &[("retention.ms", "1")]);
+    for end in 1..=2 {
+        new.write("own", "old");
+        eventually(|| (new.client.offset_for("own", 0, -2).unwrap().1 == end).then_some(()));
+    }
+    ends_with(&old, &new, "verify", 0, "2 equal records");
+
+    let request = DeleteRecordsRequest {
+        topics: vec![DeleteRecordsTopic {
+            name: "t".into(),
+            ottla_mirror_source: new.config("t", SOURCE).map(Into::into),
+            partitions: vec![DeleteRecordsPartition {
+                offset: 1,
+                ..DeleteRecordsPartition::default()
+            }],
+        }],
+        timeout_ms: 30_000,
+    };
+    let _: DeleteRecordsResponse = new.client.call(2, &request).unwrap();
+    for command in ["status", "verify", "promote"] {
+        ends_with(&old, &new, command, 1, "The target has deleted the offsets 0-0");
+    }
 }
 
 #[test]
@@ -554,16 +608,21 @@ fn a_mirror_needs_only_to_read_the_source_and_copies_acls_on_request() {
 #[test]
 fn the_lock_of_a_cut_over_is_not_copied_and_hidden_groups_are_a_problem() {
     let [write, describe] = [4, 8];
-    let (mut old, new) = (Node::start(&SECURED), Node::start(&SECURED));
+    let (mut old, mut new) = (Node::start(&SECURED), Node::start(&SECURED));
     old.create("t", &[FOREVER]);
-    old.client.allow("shop", write, (2, "orders"));
+    // The target has got the right from elsewhere, but not its exception.
+    for node in [&mut old, &mut new] {
+        node.client.allow("*", write, (2, "orders"));
+    }
+    old.ask("acls --add --deny-principal User:evil --operation Write --topic orders");
     let mirror = Mirror::start(&old, new.broker.port, "--acls");
     mirror.until_printed("Copied 1 ACL(s).");
-    eventually(|| new.ask("acls --list").contains("User:shop").then_some(()));
 
-    old.ask("acls --add --deny-principal User:* --operation Write --topic orders");
-    mirror.until_printed("The ACL that denies User:* to write orders is not copied");
+    old.ask("acls --remove --force --allow-principal User:* --operation Write --topic orders");
+    old.ask("acls --add --deny-principal User:shop --operation Write --topic orders");
+    mirror.until_printed("The ACL that denies User:shop to write orders is not copied");
     drop(mirror);
+    old.ask("acls --add --deny-principal User:banned --operation All --topic orders");
     // A new user gets its exceptions with its rights.
     old.ask("acls --add --allow-principal User:guest --operation Write --topic logs --resource-pattern-type prefixed");
     old.ask("acls --add --deny-principal User:guest --operation Write --topic logs-audit");
@@ -575,7 +634,11 @@ fn the_lock_of_a_cut_over_is_not_copied_and_hidden_groups_are_a_problem() {
         "denies User:guest to write logs-audit is copied",
     );
     eventually(|| new.ask("acls --list --topic logs-audit").contains("DENY").then_some(()));
-    assert!(!new.ask("acls --list --topic orders").contains("DENY"));
+    let listed = eventually(|| Some(new.ask("acls --list --topic orders")).filter(|acls| acls.contains("User:banned")));
+    assert!(
+        listed.contains("User:evil") && !listed.contains("User:shop"),
+        "{listed}"
+    );
 
     old.client.allow("other", describe, (3, "*"));
     for command in ["check", "status"] {

@@ -161,6 +161,11 @@ fn holes_and_damage_are_errors_with_a_way_to_go_on() {
     std::fs::write(&logs[3], damaged).unwrap();
     tier.restore(&broker, "", 1, "lacks the offsets 2-3 of t-0");
     tier.restore(&broker, "--offsets 0:4-", 1, "corrupt batch at offset 6");
+    let forced = tool::run(&format!(
+        "mirror promote --force --bootstrap-server 127.0.0.1:{}",
+        broker.port
+    ));
+    assert_eq!(forced.code, Some(1), "{forced:?}");
     let early = client.produce("t", 0, plain(0, 10)).unwrap().error_message;
     assert!(early.unwrap().contains("until `ottla restore` has finished"));
     tier.restore(&broker, "--offsets 0:4-5", 0, DONE);
@@ -270,7 +275,7 @@ fn the_leader_accepts_only_batches_that_continue_its_log() {
 
 #[test]
 fn an_ordinary_topic_takes_no_batches_with_their_own_offsets() {
-    let (_folder, _broker, mut client) = single(&[]);
+    let (_folder, broker, mut client) = single(&[]);
     assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
     client.await_leaders().unwrap();
     for sources in [vec![], vec!["restore".into()]] {
@@ -280,6 +285,12 @@ fn an_ordinary_topic_takes_no_batches_with_their_own_offsets() {
         let code = answer.responses[0].partition_responses[0].error_code;
         assert_eq!(code, ErrorCode::PolicyViolation.code());
     }
+    let alter = "configs --alter --topic t --add-config ottla.mirror.source=x";
+    let altered = tool::run(&format!("{alter} --bootstrap-server 127.0.0.1:{}", broker.port));
+    assert!(
+        altered.errors.contains("Only a new topic can be a mirror"),
+        "{altered:?}"
+    );
     assert_eq!(client.produce("t", 0, plain(0, 10)).unwrap().base_offset, 0);
 }
 

@@ -310,10 +310,7 @@ impl Rules<'_> {
             };
         }
         match kind {
-            ResourceType::Topic => {
-                mirror::check_change(stored, outcomes)?;
-                topic::validate(self.broker, stored, &values)
-            }
+            ResourceType::Topic => topic::validate(self.broker, stored, &values),
             ResourceType::Broker => check_broker_name(resource),
             ResourceType::Group if resource.is_empty() => Err(ConfigError::BadRequest(
                 "Default group resources are not allowed.".to_owned(),

@@ -28,15 +28,15 @@ pub(crate) fn is_hidden(key: &str) -> bool {
     is_state(key) && key != SOURCE
 }
 
-/// Refuses a change that would end a mirror without a promotion, or make a promoted topic read-only again.
-pub(crate) fn check_change(stored: &Properties, outcomes: &[AlteredValue]) -> Result<(), ConfigError> {
+/// Refuses a change that would end a mirror without a promotion, or turn an existing topic into one.
+pub fn check_change(stored: &Properties, outcomes: &[AlteredValue]) -> Result<(), ConfigError> {
     let new = |key| Some(outcomes.iter().find(|(name, _)| name == key)?.1.as_deref());
     let Some(new_source) = new(SOURCE) else {
         return Ok(());
     };
     let is_promoted = new(PROMOTED).map_or(stored.contains_key(PROMOTED), |value| value.is_some());
     let reason = match (stored.get(SOURCE), new_source) {
-        (None, Some(source)) if is_promoted && source != RESTORE => "The topic was promoted. To mirror it, delete it.",
+        (None, Some(source)) if source != RESTORE => "Only a new topic can be a mirror.",
         (None, _) => return Ok(()),
         (Some(old), Some(source)) if source.strip_prefix(PROMOTING) == Some(old) => return Ok(()),
         (Some(old), None) if old.starts_with(PROMOTING) && is_promoted => return Ok(()),

@@ -1,8 +1,8 @@
-//! Adds the ACLs of the source to the target. No right to write that the target has got is taken away again, because
-//! producers lose theirs in the source before they move.
+//! Adds the ACLs of the source to the target. Producers lose their right to write in the source before they move. So no ACL
+//! is removed, and one that denies only writes is left out if it may be that lock.
 
 use crate::Messages;
-use crate::topics::in_the;
+use crate::topics::{describe_target, in_the};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_messages::create_acls_request::{AclCreation, CreateAclsRequest};
@@ -26,10 +26,22 @@ const CLUSTER: i8 = 4;
 const BROKER: i8 = 4;
 const ACLS_PER_REQUEST: usize = 5_000;
 
+/// Whether a cut-over may have begun. Until the target has a copy of any topic, all ACLs are meant to last.
+pub(crate) async fn may_be_locked(target: &mut Client) -> Result<bool, ClientError> {
+    let described = describe_target(target, |_| true).await;
+    let mut topics = described
+        .map_err(|failure| in_the("target", &failure))?
+        .1
+        .into_values()
+        .flatten();
+    Ok(topics.any(|topic| topic.mirror_source().is_some() || topic.promotion().is_some()))
+}
+
 /// The ACLs that the target lacks, and may get.
 pub(crate) async fn missing(
     source: &mut Client,
     target: &mut Client,
+    may_be_locked: bool,
     messages: &Messages,
 ) -> Result<Vec<AclCreation>, ClientError> {
     let key = |acl: &AclCreation| {
@@ -44,10 +56,10 @@ pub(crate) async fn missing(
     let present = describe(target).await.map_err(|failure| in_the("target", &failure))?;
     let has_cluster_acl = present.iter().any(is_of_cluster);
     let present: HashSet<_> = present.iter().map(key).collect();
-    let all = describe(source).await.map_err(|failure| in_the("source", &failure))?;
-    let (copied, missing): (Vec<_>, Vec<_>) = all.into_iter().partition(|acl| present.contains(&key(acl)));
+    let mut missing = describe(source).await.map_err(|failure| in_the("source", &failure))?;
+    missing.retain(|acl| !present.contains(&key(acl)));
     let mut wanted = missing.clone();
-    wanted.retain(|acl| is_wanted(acl, &copied, &missing, messages));
+    wanted.retain(|acl| is_wanted(acl, &missing, may_be_locked, messages));
     if !has_cluster_acl && wanted.iter().any(is_of_cluster) && may_allow_everyone(target).await {
         wanted.retain(|acl| !is_of_cluster(acl));
         messages.once(
@@ -61,28 +73,28 @@ pub(crate) async fn missing(
     Ok(wanted)
 }
 
-/// An ACL that denies writes comes only with an ACL that it limits. If it comes later, it is the lock of a cut-over.
-fn is_wanted(acl: &AclCreation, copied: &[AclCreation], missing: &[AclCreation], messages: &Messages) -> bool {
+/// An ACL that limits a new right is always copied with it, and so is one that denies more than writes.
+fn is_wanted(acl: &AclCreation, missing: &[AclCreation], may_be_locked: bool, messages: &Messages) -> bool {
     if acl.permission_type == ALLOW || !is_about_writes(acl) {
         return true;
     }
-    let limits = |others: &[AclCreation]| {
-        let mut allowing = others.iter().filter(|other| other.permission_type == ALLOW);
-        allowing.any(|other| is_about_writes(other) && overlap(acl, other))
+    let is_limited =
+        |other: &AclCreation| other.permission_type == ALLOW && is_about_writes(other) && overlap(acl, other);
+    let is_lock = may_be_locked && acl.operation == WRITE && !missing.iter().any(is_limited);
+    let outcome = if is_lock {
+        "is not copied, because it may be the lock of the cut-over. If it is meant to last, add it"
+    } else {
+        "is copied. If it is the lock of the cut-over, remove it"
     };
-    let subject = format!("The ACL that denies {} to write {}", acl.principal, acl.resource_name);
-    if limits(missing) {
-        messages.once(format!(
-            "{subject} is copied. If it is the lock of the cut-over, remove it in the target with `ottla acls`."
-        ));
-    } else if limits(copied) {
-        messages.once(format!(
-            "{subject} is not copied, because it may be the lock of the cut-over. If the target needs it, add it \
-             there with `ottla acls`."
-        ));
-        return false;
-    }
-    true
+    let AclCreation {
+        principal,
+        resource_name,
+        ..
+    } = acl;
+    messages.once(format!(
+        "The ACL that denies {principal} to write {resource_name} {outcome} in the target with `ottla acls`."
+    ));
+    !is_lock
 }
 
 fn is_about_writes(acl: &AclCreation) -> bool {
@@ -102,8 +114,13 @@ fn overlap(one: &AclCreation, other: &AclCreation) -> bool {
 }
 
 /// Returns how many ACLs were added.
-pub(crate) async fn copy(source: &mut Client, target: &mut Client, messages: &Messages) -> Result<usize, ClientError> {
-    let missing = missing(source, target, messages).await?;
+pub(crate) async fn copy(
+    source: &mut Client,
+    target: &mut Client,
+    may_be_locked: bool,
+    messages: &Messages,
+) -> Result<usize, ClientError> {
+    let missing = missing(source, target, may_be_locked, messages).await?;
     for creations in missing.chunks(ACLS_PER_REQUEST) {
         let request = CreateAclsRequest {
             creations: creations.to_vec(),

@@ -88,8 +88,9 @@ impl Check {
             list.extend(group.warning());
         }
         if settings.copies_acls {
+            let may_be_locked = acls::may_be_locked(target).await?;
             problems.extend(
-                acls::missing(source, target, &settings.messages)
+                acls::missing(source, target, may_be_locked, &settings.messages)
                     .await
                     .err()
                     .map(|failure| format!("The ACLs cannot be copied. {failure}")),

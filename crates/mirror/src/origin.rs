@@ -82,8 +82,9 @@ impl fmt::Display for Promotion {
     }
 }
 
-pub(crate) fn format_first_ends(ends: impl Iterator<Item = Offset>) -> String {
-    Vec::from_iter(ends.take(MAX_FIRST_ENDS).map(|end| end.to_string())).join(":")
+pub(crate) fn format_first_ends(ends: impl Iterator<Item = Option<Offset>>) -> String {
+    let texts = ends.map(|end| end.map(|end| end.to_string()).unwrap_or_default());
+    Vec::from_iter(texts.take(MAX_FIRST_ENDS)).join(":")
 }
 
 pub(crate) fn first_end(first_ends: &str, partition: PartitionId) -> Option<Offset> {

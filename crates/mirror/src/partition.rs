@@ -59,6 +59,8 @@ pub(crate) struct PartitionCopy {
     pub source: Range<Offset>,
     /// The first copy lasts until `copied` reaches this offset, which follows the end of the source meanwhile.
     first_end: Offset,
+    /// Whether the copy still has to find out where it begins.
+    is_new: bool,
     /// Whether the source has answered yet.
     is_known: bool,
     /// The last batch of the target, unless that is deleted.
@@ -84,15 +86,17 @@ pub(crate) struct NextBatches {
 }
 
 impl PartitionCopy {
-    pub fn new(first_end: Offset) -> PartitionCopy {
+    /// `first_end` is what the topic's configs say. A partition `is_new` if the target has got it while this process ran.
+    pub fn new(first_end: Option<Offset>, is_new: bool) -> PartitionCopy {
         PartitionCopy {
-            first_end,
+            first_end: first_copy_end(first_end).max(is_new.into()),
+            is_new,
             ..PartitionCopy::default()
         }
     }
 
     pub fn is_first_copy(&self) -> bool {
-        self.copied.end < self.first_end.max(1)
+        self.copied.end < self.first_end
     }
 
     /// Only an empty log of the target can skip offsets.
@@ -175,16 +179,16 @@ impl PartitionCopy {
             self.doubt();
         }
         // A new copy asks for offset 0 only because it does not know the log start yet.
-        let has_begun = self.is_known || skipped.start > 0;
+        let has_begun = !self.is_new;
         self.set_source(offsets);
         (skips && has_begun).then_some(skipped)
     }
 
     fn set_source(&mut self, offsets: Range<Offset>) {
         if self.is_first_copy() {
-            self.first_end = self.first_end.max(offsets.end);
+            self.first_end = offsets.end;
         }
-        self.source = offsets;
+        (self.source, self.is_new) = (offsets, false);
     }
 
     /// `retention_ms` is the source's `delete.retention.ms`, and `asked_at` the time before the fetch.
@@ -302,6 +306,11 @@ impl PartitionCopy {
     }
 }
 
+/// Without a recorded end, as for a partition that was added later, the first copy lasts until its first record.
+pub(crate) fn first_copy_end(recorded: Option<Offset>) -> Offset {
+    recorded.unwrap_or(1)
+}
+
 /// Why a copy with these offsets cannot continue a source with those.
 pub(crate) fn mismatch(copied: &Range<Offset>, source: &Range<Offset>) -> Option<String> {
     let end = copied.end;
@@ -322,7 +331,14 @@ pub(crate) fn mismatch(copied: &Range<Offset>, source: &Range<Offset>) -> Option
 
 /// Whether the source has deleted the records with which a copy would go on.
 pub(crate) fn is_overtaken(copied: &Range<Offset>, source: &Range<Offset>) -> bool {
-    copied.end > 0 && source.start > copied.end
+    source.start > copied.end
+}
+
+/// Says which records the target has deleted although the source has them.
+pub(crate) fn missing_beginning(copied_start: Offset, source_start: Offset) -> Option<String> {
+    let (first, last) = (source_start, copied_start - 1);
+    (first <= last)
+        .then(|| format!("The target has deleted the offsets {first}-{last}, but the source has not. {COPY_AGAIN}"))
 }
 
 pub(crate) fn old_format(header: &BatchHeader) -> Option<String> {

@@ -5,13 +5,13 @@ use crate::calls::{Append, ListOffset, TargetTopic, each};
 use crate::groups::GroupState;
 use crate::leaders::{Leaders, all_of};
 use crate::origin::{Origin, Promotion};
-use crate::partition::Phase;
+use crate::partition::{Phase, missing_beginning};
 use crate::run::{Mirror, Progress, copy_the_rest};
 use crate::topics::{self, NO_TOPIC, Pair, Topic};
 use ottla_client::client::BACKOFF;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
-use ottla_config::mirror::{FIRST_ENDS, PROMOTED, PROMOTING, SOURCE};
+use ottla_config::mirror::{FIRST_ENDS, PROMOTED, PROMOTING, RESTORE, SOURCE};
 use ottla_config::voters::Address;
 use ottla_system::Instant;
 use ottla_types::{ErrorCode, Offset, ProducerId};
@@ -80,6 +80,7 @@ pub async fn catch_up(
             // A commit or a new topic may have come with the last records, and a record with the last commit.
             mirror.follow_topics().await?;
             check_stops(&mirror)?;
+            check_beginnings(&mut mirror).await?;
             obstacle = copy_groups(&mut mirror)
                 .await?
                 .or(find_obstacle(&mut mirror, &mut seen).await?);
@@ -120,6 +121,21 @@ fn check_stops(mirror: &Mirror) -> Result<(), ClientError> {
             "Nothing was promoted. {problem} Leave it out with --exclude, or take what was copied with --force."
         ))),
     }
+}
+
+async fn check_beginnings(mirror: &mut Mirror) -> Result<(), ClientError> {
+    let partitions = mirror.shared.partitions();
+    let starts = || each(partitions.keys(), || ListOffset::Start);
+    // The target is asked first, so that it cannot seem to be ahead.
+    let copied = all_of(mirror.target.ask(starts()).await)?;
+    for (name, start) in all_of(mirror.source.ask(starts()).await)? {
+        if let Some(problem) = missing_beginning(copied[&name], start) {
+            return Err(ClientError::general(&format!(
+                "Nothing was promoted. {name}: {problem}"
+            )));
+        }
+    }
+    Ok(())
 }
 
 async fn find_obstacle(mirror: &mut Mirror, seen: &mut Seen) -> Result<Option<String>, ClientError> {
@@ -191,24 +207,26 @@ async fn copy_groups(mirror: &mut Mirror) -> Result<Option<String>, ClientError>
 }
 
 /// The chosen topics of the target that are mirrors, for a promotion without the source. With the servers of `--from`,
-/// only those of that cluster.
+/// only those of that cluster. A topic whose restore is unfinished counts only if it is the one that is `named`.
 pub async fn mirrors(
     target: &mut Leaders,
     from: Option<&[Address]>,
+    named: &str,
     settings: &Settings,
 ) -> Result<Vec<ReadOnlyTopic>, ClientError> {
-    let (_, topics) = topics::describe_target(&mut target.client, settings).await?;
+    let (_, topics) = topics::describe_target(&mut target.client, |name| settings.is_chosen(name)).await?;
     let mut copies = Vec::new();
     for topic in topics.into_values() {
         let topic = topic?;
         let promoted = topic.promotion().map(|promotion| promotion.origin);
         let origin = topic.mirror_source().map(Origin::parse).or(promoted);
+        let origin = origin.filter(|origin| origin.cluster != RESTORE || topic.name == named);
         copies.extend(origin.map(|origin| (origin, topic)));
     }
-    let named = copies
+    let wanted = copies
         .iter()
         .filter(|(origin, _)| from.is_none_or(|from| origin.is_at(from)));
-    let clusters = BTreeSet::from_iter(named.map(|(origin, _)| origin.cluster.clone()));
+    let clusters = BTreeSet::from_iter(wanted.map(|(origin, _)| origin.cluster.clone()));
     if clusters.is_empty() {
         return Err(ClientError::general(&match copies.first() {
             None => "No chosen topic is a mirror.".into(),

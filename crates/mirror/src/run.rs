@@ -73,7 +73,8 @@ impl Mirror {
         if let Some(topic) = survey.pairs.keys().next() {
             check_support(&mut target, topic, "A mirror").await?;
         }
-        let shared = Arc::new(Shared::new(settings));
+        let may_be_locked = settings.copies_acls && acls::may_be_locked(&mut target).await?;
+        let shared = Arc::new(Shared::new(settings, may_be_locked));
         let mut background = Tasks::new();
         background.spawn(compare_in_turn(shared.clone(), source.another(), target.another()));
         Ok(Mirror {
@@ -296,7 +297,10 @@ pub(crate) async fn copy_the_rest(
         Ok(None) | Err(_) => {}
     }
     if settings.copies_acls {
-        match acls::copy(source, target, &settings.messages).await {
+        let may_be_locked = shared.may_be_locked.load(Ordering::Relaxed);
+        let copied = acls::copy(source, target, may_be_locked, &settings.messages).await;
+        shared.may_be_locked.fetch_or(copied.is_ok(), Ordering::Relaxed);
+        match copied {
             Ok(0) => {}
             Ok(count) => settings.messages.once(format!("Copied {count} ACL(s).")),
             Err(failure) => failures.push(format!("The ACLs cannot be copied. {failure}")),

@@ -38,6 +38,10 @@ impl Mirrored {
 pub struct Shared {
     pub(crate) settings: Arc<Settings>,
     partitions: Mutex<Arc<BTreeMap<TopicPartition, Arc<Mirrored>>>>,
+    /// Whether `partitions` was ever set.
+    has_begun: AtomicBool,
+    /// See `acls::may_be_locked`.
+    pub(crate) may_be_locked: AtomicBool,
     pub(crate) stopped_topics: AtomicU64,
     pub(crate) fetch_bytes: AtomicI32,
     pub(crate) copied_bytes: AtomicU64,
@@ -49,10 +53,12 @@ pub struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(settings: Arc<Settings>) -> Shared {
+    pub(crate) fn new(settings: Arc<Settings>, may_be_locked: bool) -> Shared {
         Shared {
             settings,
             partitions: Mutex::default(),
+            has_begun: AtomicBool::new(false),
+            may_be_locked: may_be_locked.into(),
             stopped_topics: AtomicU64::new(0),
             fetch_bytes: AtomicI32::new(0),
             copied_bytes: AtomicU64::new(0),
@@ -65,14 +71,16 @@ impl Shared {
 
     /// A partition keeps its state as long as both its topics stay the same.
     pub(crate) fn replace_partitions(&self, survey: &Survey) {
-        let before = self.partitions();
+        let (before, has_begun) = (self.partitions(), self.has_begun.swap(true, Ordering::Relaxed));
         let mut partitions = BTreeMap::new();
         for (source, target) in survey.mirrored() {
             for name in target.partitions() {
                 let known = before
                     .get(&name)
                     .filter(|known| known.source_id == source.id && known.target == target.as_target());
-                let partition = known.cloned().unwrap_or_else(|| new_partition(&name, source, target));
+                let partition = known
+                    .cloned()
+                    .unwrap_or_else(|| new_partition(&name, source, target, has_begun));
                 let retention_ms = source.configs.delete_retention_ms();
                 if partition.retention_ms.swap(retention_ms, Ordering::Relaxed) > retention_ms {
                     partition.copy.lock().suspect_gaps();
@@ -117,13 +125,13 @@ impl Shared {
     }
 }
 
-fn new_partition(name: &TopicPartition, source: &Topic, target: &Topic) -> Arc<Mirrored> {
+fn new_partition(name: &TopicPartition, source: &Topic, target: &Topic, is_new: bool) -> Arc<Mirrored> {
     Arc::new(Mirrored {
         name: name.clone(),
         source_id: source.id,
         target: target.as_target(),
         retention_ms: AtomicI64::new(0),
         is_compacted: AtomicBool::new(false),
-        copy: Mutex::new(PartitionCopy::new(target.first_end(name.index))),
+        copy: Mutex::new(PartitionCopy::new(target.first_end(name.index), is_new)),
     })
 }

@@ -4,7 +4,7 @@ use crate::Settings;
 use crate::calls::{ListOffset, ReadHeader, each};
 use crate::groups::{self, Group};
 use crate::leaders::{Leaders, all_of};
-use crate::partition::{is_overtaken, mismatch, old_format};
+use crate::partition::{first_copy_end, is_overtaken, mismatch, missing_beginning, old_format};
 use crate::topics::{Pair, Survey, in_the};
 use ottla_client::client::BACKOFF;
 use ottla_client::client::failure::ClientError;
@@ -76,10 +76,7 @@ impl Status {
                 .map_err(|failure| in_the("target", &failure));
             let status = match (offsets.map_err(|failure| in_the("source", &failure)), copied) {
                 (Ok(source), Ok(copied)) => PartitionStatus {
-                    problem: mismatch(&copied, &source).filter(|_| {
-                        let is_first_copy = first_ends.get(&name).is_some_and(|end| copied.end < *end);
-                        !(is_first_copy && is_overtaken(&copied, &source))
-                    }),
+                    problem: problem(&copied, &source, first_ends.get(&name).copied().flatten()),
                     source,
                     copied,
                     lag_ms: 0,
@@ -131,6 +128,12 @@ impl Status {
             }
         }
     }
+}
+
+fn problem(copied: &Range<Offset>, source: &Range<Offset>, first_end: Option<Offset>) -> Option<String> {
+    let begins_later = copied.end < first_copy_end(first_end) && is_overtaken(copied, source);
+    let mismatch = mismatch(copied, source).filter(|_| !begins_later);
+    mismatch.or(missing_beginning(copied.start, source.start))
 }
 
 /// Says for each promoted topic that lacks offsets of its source how many these are.

@@ -60,10 +60,9 @@ impl Topic {
         Promotion::parse(self.configs.get(PROMOTED)?)
     }
 
-    /// The first copy of a partition lasts at least until this offset.
-    pub(crate) fn first_end(&self, partition: PartitionId) -> Offset {
-        let ends = self.configs.get(FIRST_ENDS);
-        ends.and_then(|ends| first_end(ends, partition)).unwrap_or(0)
+    /// Where the partition of the source ended when this mirror was created.
+    pub(crate) fn first_end(&self, partition: PartitionId) -> Option<Offset> {
+        first_end(self.configs.get(FIRST_ENDS)?, partition)
     }
 
     pub(crate) fn as_target(&self) -> TargetTopic {
@@ -127,10 +126,10 @@ pub struct Survey {
 
 impl Survey {
     pub async fn new(source: &mut Client, target: &mut Client, settings: &Settings) -> Result<Survey, ClientError> {
-        let (source_cluster, sources) = describe(source, settings, None)
+        let (source_cluster, sources) = describe(source, |name| settings.is_chosen(name), None)
             .await
             .map_err(|failure| in_the("source", &failure))?;
-        let (target_cluster, mut targets) = describe_target(target, settings)
+        let (target_cluster, mut targets) = describe_target(target, |name| settings.is_chosen(name))
             .await
             .map_err(|failure| in_the("target", &failure))?;
         if source_cluster == target_cluster && source.known() == target.known() {
@@ -302,8 +301,7 @@ impl Survey {
         let origin = Origin::new(&self.source_cluster, source.id, &self.source_servers);
         configs.insert(SOURCE.into(), origin.to_string());
         let end = |partition| ends?.get(&partition)?.as_ref().ok().copied();
-        let first_ends = source.partitions().map(|partition| end(partition).unwrap_or(0));
-        configs.insert(FIRST_ENDS.into(), format_first_ends(first_ends));
+        configs.insert(FIRST_ENDS.into(), format_first_ends(source.partitions().map(end)));
         CreatableTopic {
             name: source.name.as_str().into(),
             num_partitions: source.partition_count,
@@ -360,14 +358,17 @@ pub(crate) async fn alter_configs(client: &mut Client, changes: &Changes) -> Res
 type Described = (String, BTreeMap<String, Result<Topic, ClientError>>);
 
 /// The state of a mirror is shown only to a request that names its keys.
-pub(crate) async fn describe_target(client: &mut Client, settings: &Settings) -> Result<Described, ClientError> {
+pub(crate) async fn describe_target(
+    client: &mut Client,
+    is_chosen: impl Fn(&str) -> bool,
+) -> Result<Described, ClientError> {
     let all_keys = keys::topic::TOPIC.iter().map(|key| key.name.into());
-    describe(client, settings, Some(all_keys.collect())).await
+    describe(client, is_chosen, Some(all_keys.collect())).await
 }
 
 async fn describe(
     client: &mut Client,
-    settings: &Settings,
+    is_chosen: impl Fn(&str) -> bool,
     keys: Option<Vec<CompactString>>,
 ) -> Result<Described, ClientError> {
     let metadata = client.topics("listTopics", None).await?;
@@ -376,7 +377,7 @@ async fn describe(
         let name = String::from(topic.name.unwrap_or_default());
         // Each cluster has its own state of coordinators, and services name their own topics in the same way.
         let is_own = topic.is_internal || name.starts_with("__");
-        if !is_own && !topic.partitions.is_empty() && settings.is_chosen(&name) {
+        if !is_own && !topic.partitions.is_empty() && is_chosen(&name) {
             // A reassignment adds replicas for a while.
             let replicas = topic
                 .partitions

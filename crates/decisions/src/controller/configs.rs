@@ -6,7 +6,7 @@ use crate::controller::{Action, Caller, Controller, Outcome, Refusal, check_topi
 use crate::metadata::{ConfigResource, MetadataRecord, ResourceKind, Topic};
 use compact_str::CompactString;
 use ottla_config::alter::{Change, Operation, ResourceType, Rules};
-use ottla_config::{ConfigError, Properties, alter, keys};
+use ottla_config::{ConfigError, Properties, alter, keys, mirror};
 use ottla_messages::alter_configs_request::AlterConfigsRequest;
 use ottla_messages::alter_configs_response::AlterConfigsResponse;
 use ottla_messages::clear_elr_record::ClearElrRecord;
@@ -221,6 +221,7 @@ impl Controller {
         self.check_outcomes(resource, &stored, &outcomes, forwarded)?;
         if !is_new {
             self.check_exists(resource)?;
+            check_mirror(resource, &stored, &outcomes)?;
         }
         Controller::bounded(outcomes.len())?;
         Ok(config_records(resource, outcomes))
@@ -238,6 +239,7 @@ impl Controller {
         outcomes.extend(dropped);
         self.check_outcomes(resource, &stored, &outcomes, forwarded)?;
         self.check_exists(resource)?;
+        check_mirror(resource, &stored, &outcomes)?;
         Controller::bounded(outcomes.len())?;
         Ok(config_records(resource, outcomes))
     }
@@ -415,6 +417,17 @@ fn config_kind(kind: ResourceKind) -> ResourceType {
         ResourceKind::BrokerLogger => ResourceType::BrokerLogger,
         ResourceKind::ClientMetrics => ResourceType::ClientMetrics,
         ResourceKind::Group => ResourceType::Group,
+    }
+}
+
+fn check_mirror(
+    resource: &ConfigResource,
+    stored: &Properties,
+    outcomes: &[alter::AlteredValue],
+) -> Result<(), Refusal> {
+    match resource.kind {
+        ResourceKind::Topic => mirror::check_change(stored, outcomes).map_err(refusal),
+        _ => Ok(()),
     }
 }
 

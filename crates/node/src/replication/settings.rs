@@ -13,6 +13,8 @@ use ottla_types::topics::{REMOTE_LOG_METADATA, is_internal};
 /// Most values come from the topic, whose configuration already includes the broker's defaults. `broker` has those that
 /// a topic cannot set.
 pub fn log_settings(topic: &TopicConfig, broker: &BrokerConfig) -> LogSettings {
+    // A mirror follows the log start of its source. Its own retention could delete what the source keeps.
+    let unless_mirrored = |limit| if topic.mirror_source.is_some() { -1 } else { limit };
     LogSettings {
         batches: batch_rules(topic),
         delete: topic.delete,
@@ -23,8 +25,8 @@ pub fn log_settings(topic: &TopicConfig, broker: &BrokerConfig) -> LogSettings {
         index_interval_bytes: unsigned(topic.index_interval_bytes),
         preallocate: topic.preallocate,
         is_metadata_log: false,
-        retention_ms: topic.retention_ms,
-        retention_bytes: topic.retention_bytes,
+        retention_ms: unless_mirrored(topic.retention_ms),
+        retention_bytes: unless_mirrored(topic.retention_bytes),
         tiering: match (topic.remote_storage, topic.remote_copy_disabled || topic.compact) {
             (false, _) => Tiering::Off,
             (true, false) => Tiering::Copying,

@@ -186,15 +186,10 @@ fn settings(options: &ArgMatches) -> Result<Settings, ToolExit> {
         }
         None => None,
     };
-    let copies_groups = options
-        .get_raw("groups")
-        .into_iter()
-        .flatten()
-        .any(|text| !text.is_empty());
     Ok(Settings {
         topics: pattern("topics")?,
         excluded_topics: options.get_one("exclude").cloned(),
-        groups: copies_groups.then_some(pattern("groups")?),
+        groups: Some(pattern("groups")?).filter(|_| !pattern_text(options, "groups").is_empty()),
         replication_factor: options.get_one("replication-factor").copied(),
         copies_acls: options.get_flag("acls"),
         copy_schemas,
@@ -202,6 +197,11 @@ fn settings(options: &ArgMatches) -> Result<Settings, ToolExit> {
         memory: size("memory").unwrap_or_default() as usize,
         messages: Messages::new(|message| print_error(message)),
     })
+}
+
+fn pattern_text<'a>(options: &'a ArgMatches, name: &str) -> &'a str {
+    let text = options.get_raw(name).and_then(|mut texts| texts.next()?.to_str());
+    text.unwrap_or_default()
 }
 
 /// Adds the schema registries to the findings, and prints all.
@@ -281,9 +281,9 @@ async fn promote(options: &ArgMatches, target: Client, settings: Arc<Settings>) 
     let mut target = Leaders::new(target);
     let source = || client(options, "from", "from-config");
     if options.get_flag("force") {
-        let named = options.contains_id("from").then(source).transpose()?;
-        let from = named.as_ref().map(|named| named.settings().bootstrap.as_slice());
-        let topics = promote::mirrors(&mut target, from, &settings).await?;
+        let source = options.contains_id("from").then(source).transpose()?;
+        let from = source.as_ref().map(|source| source.settings().bootstrap.as_slice());
+        let topics = promote::mirrors(&mut target, from, pattern_text(options, "topics"), &settings).await?;
         return make_writable(options, &mut target, &topics).await;
     }
     let mut source = source()?;
@@ -352,12 +352,14 @@ async fn verify(source: &mut Leaders, target: &mut Leaders, settings: &Settings)
                 partition,
                 is_compacted,
             };
-            let result = if partition.index < count && !status.partitions[partition].begins_later() {
+            let known = &status.partitions[partition];
+            let result = if partition.index < count && !known.begins_later() {
                 comparison
                     .run(0)
                     .await
                     .map_err(|failure| failure.to_string())
                     .and_then(report::compared)
+                    .and_then(|equal| known.problem.clone().map_or(Ok(equal), Err))
             } else {
                 Err("The target does not have it yet.".into())
             };
