@@ -228,7 +228,7 @@ pub(in crate::replication) fn end_of_passed_batch(bytes: &[u8], offset: Offset) 
             is_passed
         })
     });
-    (scanned.is_ok() && is_passed).then(|| batch.header.next_offset())
+    (scanned.is_ok() && is_passed && batch.is_intact()).then(|| batch.header.next_offset())
 }
 
 /// Where the follower's log diverges from this one, if it does (KIP-595).
@@ -241,4 +241,21 @@ fn divergence(log: &Log, wanted: &FetchPartition) -> Result<Option<EpochEndOffse
     };
     let parted = epoch < wanted.last_fetched_epoch || end_offset < wanted.offset;
     Ok(parted.then_some(EpochEndOffset { epoch, end_offset }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_records::compress::Compression;
+    use ottla_records::{BatchBuilder, BatchSpec};
+
+    #[test]
+    fn a_damaged_batch_is_not_taken_for_one_that_was_read() {
+        let mut builder = BatchBuilder::new(BatchSpec::default());
+        builder.push(0, None, Some(b"only"), &[]);
+        let mut bytes = builder.finish(Compression::NONE).to_vec();
+        // The last offset delta now claims records that compaction seems to have removed.
+        bytes[26] = 2;
+        assert_eq!(end_of_passed_batch(&bytes, 1), None);
+    }
 }
