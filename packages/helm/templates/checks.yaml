@@ -20,7 +20,7 @@
 {{- end }}
 {{- /* With these settings, the nodes would get ready and then serve no client. */}}
 {{- $config := .Values.config | default dict }}
-{{- $session := get $config "broker.session.timeout.ms" | default 9000 | int }}
+{{- $session := dig "broker.session.timeout.ms" 9000 $config | int }}
 {{- if le $session (get $config "broker.heartbeat.interval.ms" | default 2000 | int) }}
   {{- fail "broker.session.timeout.ms must be longer than broker.heartbeat.interval.ms, which is 2000 by default" }}
 {{- end }}
