@@ -273,12 +273,46 @@ fn a_partition_that_was_empty_has_caught_up_and_must_miss_nothing() {
     old.create("t", &[FOREVER]);
     let mirror = Mirror::start(&old, new.broker.port, "");
     until_same(&mut old, &mut new, "t", 0);
+    old.ask("topics --alter --topic t --partitions 2");
+    until_same(&mut old, &mut new, "t", 1);
     drop(mirror);
-    ["missed", "last"].iter().for_each(|key| old.write("t", key));
+    for (partition, key) in [
+        (0, "missed"),
+        (0, "last"),
+        (1, "missed"),
+        (1, "missed too"),
+        (1, "last"),
+    ] {
+        assert_eq!(
+            old.client
+                .produce("t", partition, record(key, Some("v")))
+                .unwrap()
+                .error_code,
+            0
+        );
+    }
     old.delete_before("t", 1);
+    old.client.delete_records("t", 1, 2).unwrap().unwrap();
     for command in ["status", "verify", "promote"] {
         ends_with(&old, &new, command, 1, "has deleted the offsets 0-0");
+        ends_with(&old, &new, command, 1, "has deleted the offsets 0-1");
     }
+}
+
+#[test]
+fn a_copy_that_is_compacted_unlike_its_source_stops_until_the_user_decides() {
+    let (mut old, mut new) = (Node::start(&[]), Node::start(&[]));
+    old.create("t", &[FOREVER]);
+    old.write("t", "first");
+    let mirror = Mirror::start(&old, new.broker.port, "");
+    until_same(&mut old, &mut new, "t", 0);
+    drop(mirror);
+    new.ask("configs --alter --topic t --add-config cleanup.policy=compact");
+    for command in ["status", "promote"] {
+        ends_with(&old, &new, command, 1, "The target compacts it and the source does not");
+    }
+    new.ask("configs --alter --topic t --add-config cleanup.policy=delete");
+    ends_with(&old, &new, "promote", 0, "Promoted t.");
 }
 
 #[test]
@@ -615,6 +649,10 @@ fn the_lock_of_a_cut_over_is_not_copied_and_hidden_groups_are_a_problem() {
         node.client.allow("*", write, (2, "orders"));
     }
     old.ask("acls --add --deny-principal User:evil --operation Write --topic orders");
+    // A run without the option has copied no ACL.
+    let without_acls = Mirror::start(&old, new.broker.port, "");
+    until_same(&mut old, &mut new, "t", 0);
+    drop(without_acls);
     let mirror = Mirror::start(&old, new.broker.port, "--acls");
     mirror.until_printed("Copied 1 ACL(s).");
 
@@ -623,6 +661,8 @@ fn the_lock_of_a_cut_over_is_not_copied_and_hidden_groups_are_a_problem() {
     mirror.until_printed("The ACL that denies User:shop to write orders is not copied");
     drop(mirror);
     old.ask("acls --add --deny-principal User:banned --operation All --topic orders");
+    // A new right must not bring the lock along.
+    old.client.allow("shop", write, (2, "orders"));
     // A new user gets its exceptions with its rights.
     old.ask("acls --add --allow-principal User:guest --operation Write --topic logs --resource-pattern-type prefixed");
     old.ask("acls --add --deny-principal User:guest --operation Write --topic logs-audit");
@@ -636,7 +676,7 @@ fn the_lock_of_a_cut_over_is_not_copied_and_hidden_groups_are_a_problem() {
     eventually(|| new.ask("acls --list --topic logs-audit").contains("DENY").then_some(()));
     let listed = eventually(|| Some(new.ask("acls --list --topic orders")).filter(|acls| acls.contains("User:banned")));
     assert!(
-        listed.contains("User:evil") && !listed.contains("User:shop"),
+        listed.contains("User:evil") && !listed.contains("User:shop, host=*, operation=WRITE, permissionType=DENY"),
         "{listed}"
     );
 

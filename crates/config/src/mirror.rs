@@ -10,6 +10,8 @@ use crate::{ConfigError, Properties};
 pub const SOURCE: &str = "ottla.mirror.source";
 /// Where the partitions of the source ended when the mirror was created.
 pub const FIRST_ENDS: &str = "ottla.mirror.first.ends";
+/// The id of the source cluster, once its ACLs were copied.
+pub const ACLS: &str = "ottla.mirror.acls";
 /// The former source of a writable topic, and how much of it was copied.
 pub const PROMOTED: &str = "ottla.mirror.promoted";
 

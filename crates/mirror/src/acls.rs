@@ -2,9 +2,11 @@
 //! is removed, and one that denies only writes is left out if it may be that lock.
 
 use crate::Messages;
-use crate::topics::{describe_target, in_the};
+use crate::origin::Origin;
+use crate::topics::{Topic, alter_configs, describe_target, in_the};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
+use ottla_config::mirror::ACLS;
 use ottla_messages::create_acls_request::{AclCreation, CreateAclsRequest};
 use ottla_messages::create_acls_response::CreateAclsResponse;
 use ottla_messages::describe_acls_request::DescribeAclsRequest;
@@ -26,15 +28,35 @@ const CLUSTER: i8 = 4;
 const BROKER: i8 = 4;
 const ACLS_PER_REQUEST: usize = 5_000;
 
-/// Whether a cut-over may have begun. Until the target has a copy of any topic, all ACLs are meant to last.
-pub(crate) async fn may_be_locked(target: &mut Client) -> Result<bool, ClientError> {
+/// Whether a cut-over may have begun. Until the first copy of this source's ACLs, all of them are meant to last.
+pub(crate) async fn may_be_locked(source: &mut Client, target: &mut Client) -> Result<bool, ClientError> {
+    let (cluster, topics) = cluster_and_copies(source, target).await?;
+    Ok(topics.iter().any(|topic| topic.has_acls_of(&cluster)))
+}
+
+/// Records the first copy in the mirrored topics, for `may_be_locked`.
+pub(crate) async fn note_first_copy(source: &mut Client, target: &mut Client) -> Result<(), ClientError> {
+    let (cluster, topics) = cluster_and_copies(source, target).await?;
+    let is_mirror = |topic: &Topic| {
+        topic
+            .mirror_source()
+            .is_some_and(|named| Origin::parse(named).cluster == cluster)
+    };
+    let change = |topic: Topic| (topic.name, [(ACLS.to_owned(), Some(cluster.clone()))].into());
+    let outcomes = alter_configs(target, &topics.into_iter().filter(is_mirror).map(change).collect()).await?;
+    outcomes.into_iter().try_for_each(|(_, outcome)| outcome)
+}
+
+/// The id of the source, and the topics of the target.
+async fn cluster_and_copies(source: &mut Client, target: &mut Client) -> Result<(String, Vec<Topic>), ClientError> {
+    let metadata = source.topics("listTopics", None).await;
+    let cluster = metadata.map_err(|failure| in_the("source", &failure))?.cluster_id;
     let described = describe_target(target, |_| true).await;
-    let mut topics = described
-        .map_err(|failure| in_the("target", &failure))?
-        .1
-        .into_values()
-        .flatten();
-    Ok(topics.any(|topic| topic.mirror_source().is_some() || topic.promotion().is_some()))
+    let (_, topics) = described.map_err(|failure| in_the("target", &failure))?;
+    Ok((
+        cluster.unwrap_or_default().into(),
+        topics.into_values().flatten().collect(),
+    ))
 }
 
 /// The ACLs that the target lacks, and may get.
@@ -55,11 +77,11 @@ pub(crate) async fn missing(
     };
     let present = describe(target).await.map_err(|failure| in_the("target", &failure))?;
     let has_cluster_acl = present.iter().any(is_of_cluster);
-    let present: HashSet<_> = present.iter().map(key).collect();
+    let known: HashSet<_> = present.iter().map(key).collect();
     let mut missing = describe(source).await.map_err(|failure| in_the("source", &failure))?;
-    missing.retain(|acl| !present.contains(&key(acl)));
+    missing.retain(|acl| !known.contains(&key(acl)));
     let mut wanted = missing.clone();
-    wanted.retain(|acl| is_wanted(acl, &missing, may_be_locked, messages));
+    wanted.retain(|acl| is_wanted(acl, &missing, &present, may_be_locked, messages));
     if !has_cluster_acl && wanted.iter().any(is_of_cluster) && may_allow_everyone(target).await {
         wanted.retain(|acl| !is_of_cluster(acl));
         messages.once(
@@ -73,14 +95,22 @@ pub(crate) async fn missing(
     Ok(wanted)
 }
 
-/// An ACL that limits a new right is always copied with it, and so is one that denies more than writes.
-fn is_wanted(acl: &AclCreation, missing: &[AclCreation], may_be_locked: bool, messages: &Messages) -> bool {
+/// An ACL that denies more than writes is always copied. So is one that limits only a new right, because it stops no
+/// producer in the target.
+fn is_wanted(
+    acl: &AclCreation,
+    missing: &[AclCreation],
+    present: &[AclCreation],
+    may_be_locked: bool,
+    messages: &Messages,
+) -> bool {
     if acl.permission_type == ALLOW || !is_about_writes(acl) {
         return true;
     }
     let is_limited =
         |other: &AclCreation| other.permission_type == ALLOW && is_about_writes(other) && overlap(acl, other);
-    let is_lock = may_be_locked && acl.operation == WRITE && !missing.iter().any(is_limited);
+    let limits_only_new = missing.iter().any(is_limited) && !present.iter().any(is_limited);
+    let is_lock = may_be_locked && acl.operation == WRITE && !limits_only_new;
     let outcome = if is_lock {
         "is not copied, because it may be the lock of the cut-over. If it is meant to last, add it"
     } else {

@@ -88,7 +88,7 @@ impl Check {
             list.extend(group.warning());
         }
         if settings.copies_acls {
-            let may_be_locked = acls::may_be_locked(target).await?;
+            let may_be_locked = acls::may_be_locked(source, target).await?;
             problems.extend(
                 acls::missing(source, target, may_be_locked, &settings.messages)
                     .await

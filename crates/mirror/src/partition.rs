@@ -86,10 +86,10 @@ pub(crate) struct NextBatches {
 }
 
 impl PartitionCopy {
-    /// `first_end` is what the topic's configs say. A partition `is_new` if the target has got it while this process ran.
+    /// `first_end` is what the topic's configs say; they lack partitions that were added later. A partition `is_new` if the target has got it while this process ran.
     pub fn new(first_end: Option<Offset>, is_new: bool) -> PartitionCopy {
         PartitionCopy {
-            first_end: first_copy_end(first_end).max(is_new.into()),
+            first_end: first_end.unwrap_or(0).max(is_new.into()),
             is_new,
             ..PartitionCopy::default()
         }
@@ -304,11 +304,6 @@ impl PartitionCopy {
         }
         (self.phase, self.failure) = (Phase::Copying, None);
     }
-}
-
-/// Without a recorded end, as for a partition that was added later, the first copy lasts until its first record.
-pub(crate) fn first_copy_end(recorded: Option<Offset>) -> Offset {
-    recorded.unwrap_or(1)
 }
 
 /// Why a copy with these offsets cannot continue a source with those.

@@ -73,7 +73,7 @@ impl Mirror {
         if let Some(topic) = survey.pairs.keys().next() {
             check_support(&mut target, topic, "A mirror").await?;
         }
-        let may_be_locked = settings.copies_acls && acls::may_be_locked(&mut target).await?;
+        let may_be_locked = settings.copies_acls && acls::may_be_locked(&mut source, &mut target).await?;
         let shared = Arc::new(Shared::new(settings, may_be_locked));
         let mut background = Tasks::new();
         background.spawn(compare_in_turn(shared.clone(), source.another(), target.another()));
@@ -299,7 +299,11 @@ pub(crate) async fn copy_the_rest(
     if settings.copies_acls {
         let may_be_locked = shared.may_be_locked.load(Ordering::Relaxed);
         let copied = acls::copy(source, target, may_be_locked, &settings.messages).await;
-        shared.may_be_locked.fetch_or(copied.is_ok(), Ordering::Relaxed);
+        if copied.is_ok() && !may_be_locked {
+            shared.may_be_locked.store(true, Ordering::Relaxed);
+            let failure = acls::note_first_copy(source, target).await.err();
+            failures.extend(failure.map(|failure| format!("The copy of the ACLs cannot be recorded. {failure}")));
+        }
         match copied {
             Ok(0) => {}
             Ok(count) => settings.messages.once(format!("Copied {count} ACL(s).")),

@@ -4,7 +4,7 @@ use crate::Settings;
 use crate::calls::{ListOffset, ReadHeader, each};
 use crate::groups::{self, Group};
 use crate::leaders::{Leaders, all_of};
-use crate::partition::{first_copy_end, is_overtaken, mismatch, missing_beginning, old_format};
+use crate::partition::{is_overtaken, mismatch, missing_beginning, old_format};
 use crate::topics::{Pair, Survey, in_the};
 use ottla_client::client::BACKOFF;
 use ottla_client::client::failure::ClientError;
@@ -58,7 +58,7 @@ impl Status {
         let survey = Survey::new(&mut source.client, &mut target.client, settings).await?;
         let first_ends = survey.mirrored().flat_map(|(_, target)| {
             let partitions = target.partitions();
-            partitions.map(|partition| (partition.clone(), target.first_end(partition.index)))
+            partitions.map(|partition| (partition.clone(), target.first_end(partition.index).unwrap_or(0)))
         });
         let first_ends = BTreeMap::from_iter(first_ends);
         let in_target = Vec::from_iter(first_ends.keys().cloned());
@@ -76,7 +76,7 @@ impl Status {
                 .map_err(|failure| in_the("target", &failure));
             let status = match (offsets.map_err(|failure| in_the("source", &failure)), copied) {
                 (Ok(source), Ok(copied)) => PartitionStatus {
-                    problem: problem(&copied, &source, first_ends.get(&name).copied().flatten()),
+                    problem: problem(&copied, &source, first_ends.get(&name).copied()),
                     source,
                     copied,
                     lag_ms: 0,
@@ -130,8 +130,9 @@ impl Status {
     }
 }
 
+/// `first_end` is `None` if the target does not have the partition yet.
 fn problem(copied: &Range<Offset>, source: &Range<Offset>, first_end: Option<Offset>) -> Option<String> {
-    let begins_later = copied.end < first_copy_end(first_end) && is_overtaken(copied, source);
+    let begins_later = first_end.is_none_or(|end| copied.end < end) && is_overtaken(copied, source);
     let mismatch = mismatch(copied, source).filter(|_| !begins_later);
     mismatch.or(missing_beginning(copied.start, source.start))
 }

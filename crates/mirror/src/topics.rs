@@ -11,7 +11,7 @@ use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{Client, To};
 use ottla_config::keys;
-use ottla_config::mirror::{FIRST_ENDS, PROMOTED, PROMOTING, SOURCE};
+use ottla_config::mirror::{ACLS, FIRST_ENDS, PROMOTED, PROMOTING, SOURCE};
 use ottla_config::voters::Address;
 use ottla_messages::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
 use ottla_messages::create_partitions_response::CreatePartitionsResponse;
@@ -58,6 +58,10 @@ impl Topic {
 
     pub(crate) fn promotion(&self) -> Option<Promotion> {
         Promotion::parse(self.configs.get(PROMOTED)?)
+    }
+
+    pub(crate) fn has_acls_of(&self, cluster: &str) -> bool {
+        self.configs.get(ACLS) == Some(cluster)
     }
 
     /// Where the partition of the source ended when this mirror was created.
@@ -177,6 +181,12 @@ impl Survey {
             _ if !self.is_source(named) => Pair::Stopped(format!("It mirrors another cluster: {named}.")),
             _ if named.starts_with(PROMOTING) => Pair::Promoting { target },
             None => Pair::Stopped(format!("The source has deleted the topic, or hides it. {force}")),
+            Some(source) if is_same(&source) && target.configs.is_compacted() && !source.configs.is_compacted() => {
+                Pair::Stopped(format!(
+                    "The target compacts it and the source does not, so records may be missing. {COPY_AGAIN} To go on \
+                     without them, give it the source's cleanup.policy there."
+                ))
+            }
             Some(source) if is_same(&source) && source.partition_count >= target.partition_count => {
                 Pair::Mirrored { source, target }
             }

@@ -53,6 +53,8 @@ keys! { TOPIC:
         "Shortest time that a record stays uncompacted.";
     "min.insync.replicas" Int = "1", AtLeast(1), Medium, From(&[("min.insync.replicas", 1)]),
         "In-sync replicas that acks=all needs.";
+    "ottla.mirror.acls" String = null, Any, Internal, Own,
+        "The cluster whose ACLs were copied while this topic was its mirror. Shown only if a request names it.";
     "ottla.mirror.first.ends" String = null, Any, Internal, Own,
         "Where the partitions of the source ended when this mirror was created. Shown only if a request names it.";
     "ottla.mirror.promoted" String = null, Any, Internal, Own,
