@@ -9,7 +9,7 @@ use ottla_disk::storage::file_pool::FilePool;
 use ottla_messages::fetch_response::PartitionData;
 use ottla_messages::writer::Records;
 use ottla_node::replication::follower::Fetched;
-use ottla_node::replication::partition::{FetchIsolation, Partition, ReadRequest};
+use ottla_node::replication::partition::{FetchIsolation, Partition, Quirks, ReadRequest};
 use ottla_node::replication::session::FetchPartition;
 use ottla_records::compress::Compression;
 use ottla_records::control::{ControlType, EndMarker};
@@ -357,7 +357,7 @@ fn at(offset: i64) -> ReadRequest {
         at_least_one: true,
         upto: FetchIsolation::LastStableOffset,
         any_replica: true,
-        needs_records: false,
+        quirks: Quirks::None,
         follower: None,
         reports: true,
     }

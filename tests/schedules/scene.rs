@@ -3,7 +3,7 @@
 use ottla_decisions::metadata;
 use ottla_disk::log::{Log, LogLocation, LogSettings};
 use ottla_node::replication::brokers::Brokers;
-use ottla_node::replication::partition::{FetchIsolation, Follower, Partition, ReadRequest};
+use ottla_node::replication::partition::{FetchIsolation, Follower, Partition, Quirks, ReadRequest};
 use ottla_node::replication::session::FetchPartition;
 use ottla_types::clock::ManualClock;
 use ottla_types::{Timestamp, Uuid};
@@ -102,7 +102,7 @@ pub fn follower_reads(broker: i32, offset: i64, epoch: i32) -> ReadRequest {
         at_least_one: true,
         upto: FetchIsolation::LogEnd,
         any_replica: false,
-        needs_records: false,
+        quirks: Quirks::None,
         follower: Some(Follower {
             id: broker,
             broker_epoch: -1,

@@ -7,7 +7,7 @@ use ottla_messages::fetch_response::PartitionData;
 use ottla_node::replication::brokers::Brokers;
 use ottla_node::replication::fetch::{ClusterView, FetchReader};
 use ottla_node::replication::fetch_set::ReadMode;
-use ottla_node::replication::partition::{FetchIsolation, Follower, Partition};
+use ottla_node::replication::partition::{FetchIsolation, Follower, Partition, Quirks};
 use ottla_node::replication::replicas::{Plan, Replicas};
 use ottla_node::replication::session::{FetchPartition, Key, NewSession, SessionRequest, Sessions};
 use ottla_records::build::{BatchBuilder, BatchSpec};
@@ -139,8 +139,7 @@ impl SessionClient {
                     .follower
                     .map_or(FetchIsolation::HighWatermark, |_| FetchIsolation::LogEnd),
                 any_replica: self.follower.is_none(),
-                needs_records: false,
-                skips_markers: self.follower.is_none(),
+                quirks: Quirks::None,
                 rack: None,
             },
             max_bytes: 1 << 20,

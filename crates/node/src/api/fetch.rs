@@ -17,7 +17,7 @@ use crate::replication::brokers::Brokers;
 use crate::replication::fetch::{ClusterView, FetchReader};
 use crate::replication::fetch_set::ReadMode;
 use crate::replication::fetch_tags::{LogReport, as_repair_request};
-use crate::replication::partition::{FetchIsolation, Follower};
+use crate::replication::partition::{FetchIsolation, Follower, Quirks};
 use crate::replication::session::{Fetch, FetchKind, FetchPartition, Key, NO_SESSION, NewSession, SessionRequest};
 use crate::replication::sessionless::{MIN_PARTITIONS, PreviousFetch};
 use crate::services::{Metadata, Partitions};
@@ -218,9 +218,11 @@ async fn read_within_quotas(
             follower: client.follower,
             upto: isolation(request),
             any_replica: is_consumer && cx.prefix.version >= FIRST_FROM_ANY_REPLICA,
-            needs_records: is_consumer && cx.prefix.version == OF_KAFKA_GO,
-            // kafka-go takes a marker for a record, and rskafka fails at it.
-            skips_markers: is_consumer && cx.prefix.version > OF_KAFKA_GO,
+            quirks: match cx.prefix.version {
+                OF_KAFKA_GO if is_consumer => Quirks::KafkaGo,
+                ..OF_KAFKA_GO if is_consumer => Quirks::OldClient,
+                _ => Quirks::None,
+            },
             rack: by_rack.then(|| request.rack_id.clone()),
         },
         view: client,

@@ -200,7 +200,7 @@ impl FetchReader<'_> {
             at_least_one: read.bytes == 0 || (entry.is_catching_up && !read.has_catch_up),
             upto: self.mode.upto,
             any_replica: self.mode.any_replica,
-            needs_records: self.mode.needs_records,
+            quirks: self.mode.quirks,
             follower: self.mode.follower,
             reports: read.reports,
         };
@@ -295,7 +295,7 @@ impl FetchReader<'_> {
             }
             // A read ends with its segment, so waiting would not bring more.
             read.is_final |= read.bytes < self.min_bytes && partition.is_in_older_segment(offset, request.upto);
-        } else if let Some(end) = partition.cleared_until(offset).filter(|_| self.mode.skips_markers) {
+        } else if let Some(end) = partition.cleared_until(offset).filter(|_| self.mode.skips_markers()) {
             // This moves the consumer to the end. It does not end the wait for new records.
             answer.records = Some(Records::Bytes(marker_at(end - 1)));
         } else if request.max_bytes > 0 && i64::from(request.max_bytes) < request.wanted.max_bytes.into() {

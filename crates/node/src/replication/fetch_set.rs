@@ -4,7 +4,7 @@
 //! finds nothing to tell the client. It is due again when the client names it, or when its subscription is woken.
 
 use crate::replication::leader::SessionActivity;
-use crate::replication::partition::{FetchIsolation, Follower};
+use crate::replication::partition::{FetchIsolation, Follower, Quirks};
 use crate::replication::session::{FetchPartition, Key};
 use crate::replication::waiters::{Inbox, Subscription};
 use compact_str::CompactString;
@@ -55,13 +55,16 @@ pub struct ReadMode {
     pub upto: FetchIsolation,
     /// Whether this broker may serve partitions that it only follows.
     pub any_replica: bool,
-    /// Whether the consumer may be kafka-go. It goes back to offset 1 after a response of empty batches, and panics at two
-    /// of them in a row. It also stays in a compressed batch whose last records were compacted.
-    pub needs_records: bool,
-    /// Whether it is a consumer that surely passes a transaction marker.
-    pub skips_markers: bool,
+    pub quirks: Quirks,
     /// Rack of a consumer that should read from a replica in its own rack. `None` if that is not configured.
     pub rack: Option<CompactString>,
+}
+
+impl ReadMode {
+    /// Whether the client is a consumer that surely passes a transaction marker.
+    pub fn skips_markers(&self) -> bool {
+        self.follower.is_none() && self.quirks == Quirks::None
+    }
 }
 
 /// Everything outside of a partition on which the result of a read depends.

@@ -118,6 +118,16 @@ pub enum FetchIsolation {
     LastStableOffset,
 }
 
+/// What a consumer cannot handle, judging by the version of its fetch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Quirks {
+    None,
+    /// It may fail at a transaction marker, and stay in a batch whose last records were compacted, as rskafka does.
+    OldClient,
+    /// Besides that, kafka-go goes back to offset 1 after a response of empty batches, and panics at two in a row.
+    KafkaGo,
+}
+
 /// What a fetch request wants of one partition.
 #[derive(Clone)]
 pub struct ReadRequest {
@@ -129,8 +139,7 @@ pub struct ReadRequest {
     pub upto: FetchIsolation,
     /// Whether a follower may serve the request, too. Only newer consumers support that (KIP-392).
     pub any_replica: bool,
-    /// See `ReadMode::needs_records`.
-    pub needs_records: bool,
+    pub quirks: Quirks,
     /// `None` if the reader is a consumer.
     pub follower: Option<Follower>,
     /// `true` at the first attempt to serve the request, `false` when it is repeated after a wait. Only the first one

@@ -2,7 +2,7 @@
 
 use crate::replication::follower::FollowerProgress;
 use crate::replication::partition::read::end_of_passed_batch;
-use crate::replication::partition::{FetchIsolation, Partition, Position, ReadRequest};
+use crate::replication::partition::{FetchIsolation, Partition, Position, Quirks, ReadRequest};
 use crate::replication::quota::Quota;
 use bytes::Bytes;
 use ottla_decisions::metadata::{Changes, Image};
@@ -259,17 +259,14 @@ impl Partition {
                     read => Poll::Ready(read),
                 };
             };
-            let passed = || {
-                reading
-                    .needs_records
-                    .then(|| end_of_passed_batch(&records.batches, wanted.offset))?
-            };
+            let passed =
+                || (reading.quirks != Quirks::None).then(|| end_of_passed_batch(&records.batches, wanted.offset))?;
             match end_of_empty_batches(&records.batches).or_else(passed) {
                 Some(end) if end < reading.upto.offset_in(&log) => wanted.offset = end,
                 _ => break records,
             }
         };
-        if reading.needs_records {
+        if reading.quirks == Quirks::KafkaGo {
             batches = without_empty_batches(batches);
         }
         let aborted = aborted.into_iter().map(|transaction| AbortedTransaction {

@@ -1,7 +1,7 @@
 use super::*;
 use crate::quorum::testing::{DIRECTORY, Folder};
 use crate::replication::brokers::Brokers;
-use crate::replication::partition::{FetchIsolation, Follower, ReadRequest};
+use crate::replication::partition::{FetchIsolation, Follower, Quirks, ReadRequest};
 use crate::replication::session::FetchPartition;
 use bytes::Bytes;
 use ottla_decisions::machine::Ticket;
@@ -508,7 +508,7 @@ async fn answers_wait_until_all_in_sync_replicas_have_the_records() {
             at_least_one: true,
             upto: FetchIsolation::LogEnd,
             any_replica: false,
-            needs_records: false,
+            quirks: Quirks::None,
             follower: Some(Follower {
                 id: 2,
                 broker_epoch: -1,

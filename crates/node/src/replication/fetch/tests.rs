@@ -1,7 +1,7 @@
 //! The ISR of a partition that is idle in the session of its follower.
 
 use super::*;
-use crate::replication::partition::Follower;
+use crate::replication::partition::{Follower, Quirks};
 use crate::replication::session::FetchPartition;
 use ottla_decisions::metadata::{self, Replay};
 use ottla_disk::log::{Choice, Log, LogLocation, Proof};
@@ -101,8 +101,7 @@ impl World {
                 }),
                 upto: FetchIsolation::LogEnd,
                 any_replica: false,
-                needs_records: false,
-                skips_markers: false,
+                quirks: Quirks::None,
                 rack: None,
             },
             max_bytes: 1,

@@ -1,7 +1,7 @@
 //! Reads one partition for the fetch of a consumer or a follower.
 
 use crate::replication::fetch_tags::{Question, describe_log};
-use crate::replication::partition::{FetchIsolation, Follower, Partition, ReadRequest, Role, offsets_of};
+use crate::replication::partition::{FetchIsolation, Follower, Partition, Quirks, ReadRequest, Role, offsets_of};
 use crate::replication::session::FetchPartition;
 use ottla_disk::log::{Log, LogSlice, ReadError};
 use ottla_messages::fetch_response::{AbortedTransaction, EpochEndOffset, PartitionData};
@@ -138,7 +138,8 @@ impl Partition {
                 continue;
             }
             let (slice, failed) = (read?, move |error| self.read_failed(error, offset));
-            let is_careful = reading.needs_records && log.settings().may_have_empty_batches;
+            let is_careful = reading.quirks != Quirks::None && log.settings().may_have_empty_batches;
+            let needs_records = reading.quirks == Quirks::KafkaGo;
             let mut end = slice.end_of_empty_batches().map_err(failed)?;
             if is_careful && end.is_none() && slice.first_offset < offset {
                 let first = may_take_long(|| slice.first_batch()).map_err(|error| failed(error.into()))?;
@@ -146,8 +147,8 @@ impl Partition {
             }
             match end {
                 Some(end) if offset < end && end < reading.upto.offset_in(log) => offset = end,
-                Some(_) if reading.needs_records => return Ok(Vec::new()),
-                None if is_careful => return slice.without_repeated_empty_batches().map_err(failed),
+                Some(_) if needs_records => return Ok(Vec::new()),
+                None if is_careful && needs_records => return slice.without_repeated_empty_batches().map_err(failed),
                 _ => return Ok(Vec::from_iter(slice.range)),
             }
         }
