@@ -30,10 +30,7 @@ pub struct ClusterOptions {
 pub fn run(options: ClusterOptions) -> Result<(), Box<dyn std::error::Error>> {
     let program = std::env::current_exe().map_err(|error| format!("cannot find the path of this program: {error}"))?;
     limits::raise_open_files();
-    let builder = options
-        .builder
-        .processes_of(program)
-        .logging(Logging::start(None).into());
+    let builder = options.builder.processes_of(program).logging(Logging::start().into());
     run::supervise(builder, &options.tests, async |cluster| {
         serve(cluster, options.until_input_ends).await
     })

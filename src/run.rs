@@ -50,7 +50,7 @@ pub fn node(options: StartOptions) -> Result<(), Box<dyn Error>> {
         image_logging,
         tests,
     } = options;
-    let logging = Logging::start(None);
+    let logging = Logging::start();
     for (logger, level) in &image_logging.levels {
         logging.set(logger, level);
     }

@@ -24,7 +24,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "auth",
             "controller",
             "coordinator",
+            "events",
             "group",
+            "logging",
             "api_common",
             "metadata",
             "quorum",
@@ -52,7 +54,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "session",
-        &["auth", "controller", "group", "metadata", "quorum", "quota"],
+        &["auth", "controller", "group", "logging", "metadata", "quorum", "quota"],
     ),
     (
         "services",
@@ -71,7 +73,11 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "raft",
         ],
     ),
-    ("quorum", &["controller", "raft", "metadata", "log", "peers"]),
+    (
+        "quorum",
+        &["controller", "events", "raft", "metadata", "log", "logging", "peers"],
+    ),
+    ("events", &["auth", "controller", "logging", "metadata"]),
     (
         "coordinator",
         &[
@@ -88,7 +94,15 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "background",
-        &["controller", "metadata", "peers", "replication", "log", "quorum"],
+        &[
+            "controller",
+            "events",
+            "metadata",
+            "peers",
+            "replication",
+            "log",
+            "quorum",
+        ],
     ),
     ("peers", &["auth", "metadata"]),
     ("fetcher", &["metadata", "peers", "replication"]),

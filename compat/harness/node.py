@@ -15,7 +15,7 @@ from .paths import locked, ottla
 from .process import Server, arguments, run
 from .settings import internal_topics, write_properties
 
-READY = r"^Ottla \w+ \d+ listens on .*\n|^The cluster is ready: (\S+) |Kafka Server started|KafkaServer - .* started$"
+READY = r"Ottla \w+ \d+ listens on .*\n|^The cluster is ready: (\S+) |Kafka Server started|KafkaServer - .* started$"
 
 
 def random_id():

@@ -172,7 +172,8 @@ def encode_request(api, version, client=b"wire", /, **fields):
 class Connection:
     """A connection to HOST:PORT. `tls` is an `ssl.SSLContext`."""
 
-    def __init__(self, address, tls=None, timeout=60):
+    def __init__(self, address, tls=None, timeout=60, client_id="wire"):
+        self.client_id = client_id.encode()
         host, port = address.rsplit(":", 1)
         self.socket = socket.create_connection((host, int(port)), timeout=timeout)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -188,7 +189,7 @@ class Connection:
 
     def call(self, api, version, /, **fields):
         """Sends a request, and returns its response: `call("Metadata", 9, topics=[{"name": "orders"}])`."""
-        self.socket.sendall(encode_request(api, version, **fields))
+        self.socket.sendall(encode_request(api, version, self.client_id, **fields))
         codec = Codec(version, version in MESSAGES[api + "Request"].flexible)
         reader = Reader(self.receive_frame()[4:])
         if api != "ApiVersions":

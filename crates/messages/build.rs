@@ -407,6 +407,55 @@ impl Struct {
             self.write_first_error(out);
         }
         writeln!(out, "    }}").unwrap();
+        if message.name.ends_with("Request") || message.name.ends_with("Response") {
+            self.write_mentions(out);
+        }
+    }
+
+    fn write_mentions(&self, out: &mut String) {
+        let (mut names, mut errors, mut parts) = (String::new(), String::new(), String::new());
+        for field in &self.fields {
+            let each = match (field.nullable.is_some(), field.array) {
+                (true, true) => format!("for value in self.{}.iter().flatten()", field.name),
+                (false, false) => format!("let value = &self.{};", field.name),
+                _ => format!("for value in self.{}.iter()", field.name),
+            };
+            if let Some(kind) = self.kind_of_name(field) {
+                let visit = format!("if !value.is_empty() {{ visit(Mention::{kind}(value)) }}");
+                write!(names, "{each} {{ {visit} }} ").unwrap();
+            } else if field.name == "topic_id" {
+                let visit = "if *value != Uuid::ZERO { visit(Mention::TopicId(*value)) }";
+                write!(names, "{each} {{ {visit} }} ").unwrap();
+            } else if field.name.ends_with("error_code") {
+                write!(
+                    errors,
+                    "{each} {{ if *value != 0 {{ visit(Mention::Error(*value)) }} }} "
+                )
+                .unwrap();
+            } else if field.is_struct() {
+                write!(parts, "{each} {{ value.mentions(visit) }} ").unwrap();
+            }
+        }
+        writeln!(
+            out,
+            "    impl Mentions for {} {{
+        #[inline] fn mentions(&self, visit: &mut dyn FnMut(Mention<'_>)) {{ {names}{errors}{parts}}}
+    }}",
+            self.name
+        )
+        .unwrap();
+    }
+
+    /// The variant of `Mention` for a field with names.
+    fn kind_of_name(&self, field: &Field) -> Option<&'static str> {
+        match field.name.as_str() {
+            _ if field.base != "string" => None,
+            "name" if self.name.contains("Topic") && !self.name.contains("Config") => Some("Topic"),
+            "topic" | "topic_name" | "topic_names" | "subscribed_topic_names" => Some("Topic"),
+            "group_id" | "group_ids" | "groups" | "groups_names" => Some("Group"),
+            "transactional_id" | "transactional_ids" | "v3_and_below_transactional_id" => Some("TransactionalId"),
+            _ => None,
+        }
     }
 
     fn write_first_error(&self, out: &mut String) {

@@ -80,7 +80,7 @@ pub fn command() -> Command {
                 .value_parser(testing::address)
                 .help("Serve a schema registry on this address"),
         )
-        .arg(start::overrides())
+        .args(start::overrides())
         .args(start::lifetime())
         .args(testing::arguments())
 }

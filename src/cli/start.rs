@@ -3,7 +3,7 @@
 use crate::cli::{check_config, testing};
 use crate::run::StartOptions;
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use ottla_config::broker::HTTP_LISTENER;
+use ottla_config::broker::{HTTP_LISTENER, LOG_LEVEL, LOG_REQUESTS};
 use ottla_config::providers::expand;
 use ottla_config::{BrokerConfig, Properties, registry};
 use ottla_images::ImageLogging;
@@ -43,7 +43,7 @@ pub fn command() -> Command {
                 .conflicts_with("file")
                 .help("Broker configuration file, like Kafka's server.properties"),
         )
-        .arg(overrides())
+        .args(overrides())
         .arg(
             Arg::new("format")
                 .long("format")
@@ -97,16 +97,26 @@ pub fn lifetime() -> [Arg; 2] {
     ]
 }
 
-/// Declares `--override`, which `ottla cluster` has, too.
-pub fn overrides() -> Arg {
-    Arg::new("override")
-        .long("override")
-        .value_name("KEY=VALUE")
-        .action(ArgAction::Append)
-        .help("Override a broker config; may be repeated")
+/// Declares `--override` and the options that stand for a setting of the log. `ottla cluster` has them, too.
+pub fn overrides() -> [Arg; 3] {
+    [
+        Arg::new("override")
+            .long("override")
+            .value_name("KEY=VALUE")
+            .action(ArgAction::Append)
+            .help("Override a broker config; may be repeated"),
+        Arg::new("log-level")
+            .long("log-level")
+            .value_name("LEVELS")
+            .help("How much to log, such as warn or info,state.change.logger=debug [default: RUST_LOG, or info]"),
+        Arg::new("log-requests")
+            .long("log-requests")
+            .action(ArgAction::SetTrue)
+            .help("Log each request of a client, without records and credentials"),
+    ]
 }
 
-/// Returns the keys and values of all `--override` options, in the order of the command line.
+/// Returns the keys and values of these options, with `--override` in the order of the command line.
 pub fn overridden(matches: &ArgMatches) -> Result<Vec<(String, String)>, Box<dyn Error>> {
     let pairs = matches.get_many::<String>("override").into_iter().flatten();
     let split = |pair: &String| match pair.split_once('=') {
@@ -115,7 +125,13 @@ pub fn overridden(matches: &ArgMatches) -> Result<Vec<(String, String)>, Box<dyn
             Err(format!("--override {pair}: a key and a value are needed, as in --override num.partitions=3").into())
         }
     };
-    pairs.map(split).collect()
+    let level = matches
+        .get_one::<String>("log-level")
+        .map(|levels| (LOG_LEVEL, levels.as_str()));
+    let requests = matches.get_flag("log-requests").then_some((LOG_REQUESTS, "true"));
+    let of_log = level.into_iter().chain(requests);
+    let of_log = of_log.map(|(key, value)| Ok((key.to_owned(), value.to_owned())));
+    pairs.map(split).chain(of_log).collect()
 }
 
 /// `--check-config`.

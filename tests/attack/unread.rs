@@ -14,7 +14,9 @@ use std::time::{Duration, Instant};
 fn logging() -> (TestFolder, PipeReader, Broker, Client) {
     let folder = TestFolder::make();
     let (reader, writer) = std::io::pipe().unwrap();
-    let broker = users::broker(folder.path()).errors_to(writer).start();
+    // At this level, no line becomes part of a summary.
+    let start = users::broker(folder.path()).set("ottla.log.level", "kafka.authorizer.logger=DEBUG");
+    let broker = start.errors_to(writer).start();
     let alice = users::come(broker.address(), "alice");
     (folder, reader, broker, alice)
 }

@@ -298,7 +298,7 @@ impl Cluster {
             let stop = async move {
                 let _ = stopping.wait_for(|stopping| *stopping).await;
             };
-            let mut options = broker::NodeOptions::new(wanted.config, Logging::start(None).into());
+            let mut options = broker::NodeOptions::new(wanted.config, Logging::detached().into());
             options.store = Some(Arc::new(FailingStore));
             let served = broker::serve(options, &watch::Sender::default(), stop).await;
             served.map_err(|error| error.to_string())

@@ -2,7 +2,7 @@
 
 use crate::error::ConfigError;
 use crate::value::Value;
-use crate::voters;
+use crate::{loggers, voters};
 
 /// The condition that a key's value must meet, besides having the right type.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -41,6 +41,8 @@ pub enum Check {
     ThrottledReplicas,
     /// `earliest`, `latest` or `by_duration:` with an ISO 8601 duration.
     OffsetReset,
+    /// A list of `LEVEL` and `logger=LEVEL`.
+    LogLevels,
 }
 
 impl Check {
@@ -56,6 +58,7 @@ impl Check {
             Check::NonEmpty => non_empty(name, value),
             Check::NonNull if value.is_null() => Err(ConfigError::value(name, "null", "entry must be non null")),
             Check::NonNull => Ok(()),
+            Check::LogLevels => loggers::check_levels(name, &value.plain().unwrap_or_default()),
             Check::Names => names(name, value, &MAY_BE_EMPTY),
             Check::SomeNames => names(name, value, &MUST_BE_SOME),
             Check::NamesOrNull => names(

@@ -83,6 +83,17 @@ fn is_sensitive(name: &str, key: Option<&Key>) -> bool {
     key.map_or(name != RESERVED_BYTES, Key::is_sensitive)
 }
 
+/// Whether the value of a broker's key must not be shown.
+pub fn is_broker_secret(name: &str) -> bool {
+    is_sensitive(name, broker_key(name).or_else(|| keys::own(name)))
+}
+
+/// The key of a listener has the same type as the general key.
+fn broker_key(name: &str) -> Option<&'static Key> {
+    let known = keys::broker(name).or_else(|| keys::dynamic_broker(name));
+    known.or_else(|| broker_synonyms(name).iter().find_map(|synonym| keys::broker(synonym)))
+}
+
 /// Keeps only the requested entries. Without any names, all are kept but the hidden ones.
 pub fn keep_requested(entries: &mut Vec<Entry>, names: Option<&[String]>) {
     if let Some(names) = names.filter(|names| !names.is_empty()) {
@@ -126,9 +137,7 @@ pub fn all_brokers(live: &LiveConfig) -> Vec<Entry> {
 /// Describes one broker key. Without `one_broker`, only the defaults for all brokers are listed as synonyms.
 fn broker_entry(live: &LiveConfig, name: &str, value: Option<String>, one_broker: bool) -> Entry {
     let names = broker_synonyms(name);
-    let known = keys::broker(name).or_else(|| keys::dynamic_broker(name));
-    // The key of a listener has the same type as the general key.
-    let typed = known.or_else(|| names.iter().find_map(|synonym| keys::broker(synonym)));
+    let typed = broker_key(name);
     let sensitive = is_sensitive(name, typed);
     let mut synonyms = synonyms(live, name, &names, sensitive);
     synonyms.retain(|synonym| one_broker || synonym.source == Source::DynamicDefaultBroker);

@@ -21,6 +21,30 @@ pub trait Loggers {
     fn unset(&self, logger: &str);
 }
 
+/// The loggers and levels in a list like `WARN,state.change.logger=DEBUG`. A level alone is that of the root logger.
+pub fn levels_in(list: &str) -> impl Iterator<Item = (&str, &str)> {
+    let entries = list.split(',').filter(|entry| !entry.trim().is_empty());
+    let pairs = entries.map(|entry| entry.split_once('=').unwrap_or((ROOT, entry)));
+    pairs.map(|(logger, level)| (logger.trim(), level.trim()))
+}
+
+/// Checks the levels in such a list, which is the value of the key `name`.
+pub(crate) fn check_levels(name: &str, list: &str) -> Result<(), ConfigError> {
+    let is_valid = |level: &str| {
+        LEVELS
+            .iter()
+            .chain(&["OFF"])
+            .any(|valid| valid.eq_ignore_ascii_case(level))
+    };
+    match levels_in(list).find(|(_, level)| !is_valid(level)) {
+        Some((_, level)) => {
+            let reason = format!("{level} is not one of OFF, {}", LEVELS.join(", "));
+            Err(ConfigError::value(name, list, &reason))
+        }
+        None => Ok(()),
+    }
+}
+
 /// The entries for a DescribeConfigs response: one for each logger, with its level as the value.
 pub fn describe(loggers: &dyn Loggers) -> Vec<Entry> {
     let levels = loggers.levels().into_iter();

@@ -41,6 +41,23 @@ pub trait Message: Sized + Default + Send + Sync + 'static {
     }
 }
 
+/// Something that a request or a response names, and that a log may show.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Mention<'a> {
+    Topic(&'a str),
+    TopicId(uuid::Uuid),
+    Group(&'a str),
+    TransactionalId(&'a str),
+    /// An error code other than 0.
+    Error(i16),
+}
+
+/// A request or a response.
+pub trait Mentions {
+    /// Visits them at any depth. The names in a structure come before its errors and its lists.
+    fn mentions(&self, visit: &mut dyn FnMut(Mention<'_>));
+}
+
 /// A request, with the type of its response.
 pub trait Request: Message {
     type Answer: Message;
@@ -70,12 +87,13 @@ mod prelude {
     pub use crate::uuid::Uuid;
     pub use crate::wire::{DecodeError, Reader};
     pub use crate::writer::{Records, Tags, Writer};
+    pub use crate::{Mention, Mentions};
     pub use bytes::Bytes;
     pub use compact_str::CompactString;
 }
 
 mod messages {
-    #![allow(unused_imports, unused_variables, unused_mut, clippy::all)]
+    #![allow(unused_braces, unused_imports, unused_variables, unused_mut, clippy::all)]
     include!(concat!(env!("OUT_DIR"), "/messages.rs"));
 }
 

@@ -66,12 +66,14 @@ use crate::replication::tier::Tier;
 use crate::services::{ClientSecurity, ControllerAccess, Coordination, Metadata, Partitions, Process, Services};
 use crate::session::logins::Logins;
 use crate::session::memory::RequestMemory;
+use crate::session::request_log::RequestLog;
 use crate::session::request_times::RequestTimes;
 use crate::session::throttle::Usage;
 use crate::session::users;
 use crate::session::users::UserSources;
 use crate::telemetry::ClientMetrics;
 use ottla_client::peers::security::ConnectionSecurity;
+use ottla_config::broker::LOG_LEVEL;
 use ottla_config::{BrokerConfig, LiveConfig};
 use ottla_decisions::auth::authorizer::Authorizer;
 use ottla_decisions::metadata::Image;
@@ -546,6 +548,9 @@ async fn join_quorum<T>(
 }
 
 fn process(options: &NodeOptions) -> Result<Process, NodeError> {
+    for logger in options.logging.set_all(options.config.log_level().unwrap_or_default()) {
+        warn!("The level of {logger} in {LOG_LEVEL} has no effect, because there is no such logger");
+    }
     let clock: SharedClock = SystemClock::start()
         .map_err(|error| NodeError::System(format!("cannot start the thread of the clock: {error}")))?;
     clock.set_advances(options.advances.clone());
@@ -611,6 +616,7 @@ fn services(
         limits: Default::default(),
     };
     Services {
+        request_log: Arc::new(RequestLog::new(config, metadata.published.clone(), api::name_of)),
         process,
         controller,
         metadata,

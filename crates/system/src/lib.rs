@@ -21,6 +21,7 @@ pub mod invariants;
 mod line_writer;
 pub mod locks;
 pub mod log_format;
+pub mod log_limit;
 mod names;
 mod node_threads;
 mod output;

@@ -28,6 +28,8 @@ pub struct LineWriter {
     name: &'static str,
     /// Returns the file descriptor to write to.
     to: fn() -> BorrowedFd<'static>,
+    /// Called when the queue is empty. It may add lines, and returns when to call it again at the latest.
+    on_idle: fn() -> Option<Duration>,
     queue: Mutex<Queue>,
 }
 
@@ -140,7 +142,11 @@ impl Queue {
 }
 
 impl LineWriter {
-    pub const fn new(name: &'static str, to: fn() -> BorrowedFd<'static>) -> LineWriter {
+    pub const fn new(
+        name: &'static str,
+        to: fn() -> BorrowedFd<'static>,
+        on_idle: fn() -> Option<Duration>,
+    ) -> LineWriter {
         let queue = Mutex::new(Queue {
             entries: VecDeque::new(),
             size: 0,
@@ -148,7 +154,12 @@ impl LineWriter {
             waiting: Vec::new(),
             writer: None,
         });
-        LineWriter { name, to, queue }
+        LineWriter {
+            name,
+            to,
+            on_idle,
+            queue,
+        }
     }
 
     /// Adds a line, which must include its line break, to the queue. `cause` identifies the client that has caused it,
@@ -178,7 +189,7 @@ impl LineWriter {
         let writing = thread::Builder::new().name(self.name.to_owned()).spawn(|| {
             loop {
                 self.write_all();
-                thread::park();
+                (self.on_idle)().map_or_else(thread::park, thread::park_timeout);
             }
         });
         Some(writing.ok()?.thread().clone())

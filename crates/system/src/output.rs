@@ -7,7 +7,7 @@ use std::io;
 use std::io::Write;
 use std::time::Duration;
 
-static OUTPUT: LineWriter = LineWriter::new("standard-output", rustix::stdio::stdout);
+static OUTPUT: LineWriter = LineWriter::new("standard-output", rustix::stdio::stdout, || None);
 
 /// Maximum time for which an ending process waits for a slow reader.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,23 +1,27 @@
 //! Standard error: log lines and panic messages, in the order in which they occur.
 
 use crate::line_writer::LineWriter;
-use crate::log_format::failure;
+use crate::locks::Mutex;
+use crate::log_format::{Line, failure};
+use crate::log_limit::{LogLimit, Statement};
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::cell::Cell;
+use std::fmt::Write;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::panic::PanicHookInfo;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-static ERRORS: LineWriter = LineWriter::new("standard-error", rustix::stdio::stderr);
+static ERRORS: LineWriter = LineWriter::new("standard-error", rustix::stdio::stderr, write_due_summaries);
+static LIMIT: Mutex<LogLimit> = Mutex::new(LogLimit::new());
 
 thread_local! {
     /// Number of the client that causes the current log lines of this thread; 0 for this process itself.
     static CAUSE: Cell<u64> = const { Cell::new(0) };
 }
 
-/// Runs a function whose log messages a client has caused. If there are more messages than can be written, those of
-/// the client with the most messages are dropped first.
+/// Runs a function whose log messages a client has caused. If there are too many messages, those of this client are
+/// left out, and not those of others.
 pub fn caused_by<T>(client: impl Hash, act: impl FnOnce() -> T) -> T {
     let mut hasher = DefaultHasher::new();
     client.hash(&mut hasher);
@@ -33,21 +37,49 @@ const PANIC: Duration = Duration::from_secs(1);
 /// Writes a message as a single line. Control characters are escaped, because names in messages come from clients,
 /// who could otherwise forge log lines.
 pub fn write_line(message: &str) {
-    let mut line = Vec::with_capacity(message.len() + 1);
-    for byte in message.bytes() {
-        if byte.is_ascii_control() {
-            // Other characters than `\n` can also end a line, for example a zero byte in the systemd journal.
-            line.extend(byte.escape_ascii());
+    let mut line = String::with_capacity(message.len() + 1);
+    for letter in message.chars() {
+        // Other characters than `\n` can also end a line, for example a zero byte in the systemd journal.
+        if letter < ' ' {
+            line.extend((letter as u8).escape_ascii().map(char::from));
+        } else if letter.is_control() || matches!(letter, '\u{2028}' | '\u{2029}') {
+            // JSON leaves these as they are, and understands this notation. Writing to a string cannot fail.
+            let _ = write!(line, "\\u{:04x}", u32::from(letter));
         } else {
-            line.push(byte);
+            line.push(letter);
         }
     }
-    line.push(b'\n');
-    ERRORS.leave(line, CAUSE.get());
+    line.push('\n');
+    ERRORS.leave(line.into_bytes(), CAUSE.get());
+}
+
+/// Writes a line, unless its statement has logged too many. Then it becomes part of a summary.
+pub fn write_limited(statement: Statement, line: Line) {
+    // A simulation has no thread that would end a window.
+    if cfg!(simulation) {
+        return write_line(&line.format());
+    }
+    let admitted = LIMIT.lock().admit(Instant::now(), statement, CAUSE.get(), line);
+    admitted.iter().for_each(|line| write_line(&line.format()));
+}
+
+/// Returns when to call it again.
+fn write_due_summaries() -> Option<Duration> {
+    let is_due = LIMIT.lock().window_end()? <= Instant::now();
+    if is_due {
+        write_summaries();
+    }
+    Some(LIMIT.lock().window_end()?.saturating_duration_since(Instant::now()))
+}
+
+fn write_summaries() {
+    let summaries = LIMIT.lock().end_window(Instant::now());
+    summaries.iter().for_each(|line| write_line(&line.format()));
 }
 
 /// Waits until everything is written, but at most for `max`, and only while the reader keeps reading.
 pub fn finish(max: Duration) {
+    write_summaries();
     ERRORS.finish(max);
 }
 

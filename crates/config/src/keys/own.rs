@@ -19,6 +19,16 @@ keys! { OWN:
         "Further host names by which the page, the schema registry and the test controls may be called.";
     "ottla.log.format" String = "text", OneOfAnyCase(&["text", "json"]), Low, ReadOnly,
         "Format of the lines that the node logs.";
+    "ottla.log.level" String = null, LogLevels, Low, ReadOnly,
+        "Log levels at the start, such as WARN,state.change.logger=DEBUG; without it, INFO or what RUST_LOG says.";
+    "ottla.log.requests.enable" Boolean = "false", Any, Low, ClusterWide,
+        "Whether each request of a client is logged, without its records and credentials.";
+    "ottla.log.requests.client.id" String = null, Any, Low, ClusterWide,
+        "Limits the request log to this client id.";
+    "ottla.log.requests.failed" Boolean = "false", Any, Low, ClusterWide,
+        "Limits the request log to requests with an error, and to slow ones if ottla.log.requests.slow.ms is set.";
+    "ottla.log.requests.slow.ms" Long = null, AtLeast(0), Low, ClusterWide,
+        "Limits the request log to requests that took this long, and to failed ones if ottla.log.requests.failed is set.";
     "ottla.log.dir.reserved.bytes" Long = null, AtLeast(0), Low, ClusterWide,
         "Free space of a log dir that producers cannot use; without it, 1 % of the disk, from 32 MiB to 1 GiB, but at most an eighth.";
     "ottla.log.dir.stall.timeout.ms" Int = "1500", AtLeast(0), Low, ClusterWide,

@@ -18,6 +18,7 @@ mod create_partitions;
 mod delete_topics;
 mod directories;
 mod elections;
+pub mod events;
 mod features;
 mod heartbeats;
 mod isr;
@@ -72,6 +73,8 @@ pub struct Outcome<R> {
     pub upgrades_quorum: bool,
     /// State that is not in the log. It is lost when another controller takes over.
     pub notes: Vec<Note>,
+    /// The client that has asked for the change, for the log. Commands leave this to their caller.
+    pub actor: Option<events::Actor>,
     /// The response. It may be sent only after the records are durable.
     pub reply: R,
 }
@@ -84,6 +87,7 @@ impl<R> Outcome<R> {
             atomic: false,
             upgrades_quorum: false,
             notes: Vec::new(),
+            actor: None,
             reply,
         }
     }
@@ -110,6 +114,7 @@ impl<R> Outcome<R> {
             atomic: self.atomic,
             upgrades_quorum: self.upgrades_quorum,
             notes: self.notes,
+            actor: self.actor,
             reply: convert(self.reply),
         }
     }

@@ -57,6 +57,10 @@ impl Acls {
         self.by_id.iter()
     }
 
+    pub fn get(&self, id: Uuid) -> Option<&Acl> {
+        self.by_id.get(&id).map(Arc::as_ref)
+    }
+
     /// Whether both are clones of the same set, with no change in between. Compares only a pointer, so equal sets that
     /// were built separately give `false`.
     pub fn is_same(&self, other: &Acls) -> bool {

@@ -16,6 +16,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use tracing::info;
 
 impl Log {
     /// A follower deletes only what its leader has deleted. Otherwise a wrong clock or outdated configs could make it
@@ -107,6 +108,7 @@ impl Log {
         let mut start = segments
             .get(deletable)
             .map_or(self.end_offset(), |first| first.base_offset);
+        let from = self.local_start();
         // The start offset moves before the files go, so that a reader that finds no file gets OFFSET_OUT_OF_RANGE.
         if settings.tiering == Tiering::Copying {
             // A segment that was active a moment ago has to be copied first.
@@ -116,7 +118,28 @@ impl Log {
             self.cut_start(writer, start)?;
         }
         self.forget_losses(&Event::Deleted(start))?;
+        if start > from {
+            self.log_retention(&segments[..segment_of(&segments, start)], from, start, now);
+        }
         Ok(Some(start))
+    }
+
+    fn log_retention(&self, deleted: &[Arc<Segment>], from: Offset, to: Offset, now: Timestamp) {
+        let settings = self.settings();
+        let (max_age_ms, max_bytes) = settings.local_limits();
+        let is_old = |segment: &Arc<Segment>| self.is_too_old(segment, max_age_ms, now).unwrap_or(false);
+        let local = if settings.tiering == Tiering::Copying {
+            "local."
+        } else {
+            ""
+        };
+        let reason = if deleted.last().is_some_and(is_old) {
+            format!("{local}retention.ms is {max_age_ms}")
+        } else {
+            format!("{local}retention.bytes is {max_bytes}")
+        };
+        let (segments, bytes) = (deleted.len(), bytes_of(deleted));
+        info!(replica = %self.name, from, to, segments, bytes, reason, "Retention deleted segments");
     }
 
     /// Deletes the segments below `start`, and returns their number.

@@ -2,6 +2,7 @@
 //!
 //! A broker forwards the request to the leader of the quorum, where `raft/replica/membership.rs` answers it.
 
+use crate::events::admin;
 use crate::quorum::active_controller::Stopped;
 use crate::services::ControllerAccess;
 use crate::session::context::Context;
@@ -21,5 +22,10 @@ pub async fn handle(
         error_message: Refusal::plain(error).message,
         ..AddRaftVoterResponse::default()
     };
-    controller.ask_quorum(cx, request, Operation::Alter, refuse).await
+    let (voter, is_forwarded) = (request.voter_id, controller.forwards(cx));
+    let response = controller.ask_quorum(cx, request, Operation::Alter, refuse).await?;
+    if response.error_code == 0 && !is_forwarded {
+        admin!(Some(&cx.actor()), "Voter added", voter);
+    }
+    Ok(response)
 }

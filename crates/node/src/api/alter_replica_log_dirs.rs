@@ -3,6 +3,7 @@
 //! The response only says that the move has begun. `background/log_maintenance.rs` then copies the log, and DescribeLogDirs
 //! shows the copy as a future replica until it replaces the log.
 
+use crate::events::admin;
 use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -38,6 +39,15 @@ pub async fn handle(
         } else {
             Some(ErrorCode::ClusterAuthorizationFailed)
         };
+        if error.is_none() {
+            admin!(
+                Some(&cx.actor()),
+                "Replica assigned to a log dir",
+                topic,
+                partition = partition_index,
+                log_dir = path
+            );
+        }
         let result = AlterReplicaLogDirPartitionResult {
             partition_index,
             error_code: error.map_or(0, ErrorCode::code),

@@ -6,10 +6,10 @@
 //! Clients may send this request before they have authenticated, and it needs no permission.
 
 use crate::api::envelope::FORWARDABLE;
-use crate::api::{APIS, IntoOutcome, TELEMETRY};
+use crate::api::{APIS, TELEMETRY};
 use crate::services::{ControllerAccess, Metadata, Process};
 use crate::session::context::Context;
-use crate::session::outcome::Outcome;
+use crate::session::outcome::{Outcome, encoded};
 use ottla_decisions::metadata::feature;
 use ottla_messages::api_versions_request::ApiVersionsRequest;
 use ottla_messages::api_versions_response::{
@@ -132,7 +132,7 @@ pub fn refuse(prefix: Prefix) -> Outcome {
         api_keys,
         ..ApiVersionsResponse::default()
     };
-    answer.into_outcome(Prefix { version: 0, ..prefix }, 0)
+    Outcome::Answer(encoded(&answer, Prefix { version: 0, ..prefix }))
 }
 
 /// Whether the name consists of letters and digits, with dots and hyphens only between them. Kafka refuses other names.

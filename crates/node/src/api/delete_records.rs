@@ -11,12 +11,14 @@
 
 mod loss;
 
+use crate::events::partitions::{self, Kind};
 use crate::replication::partition::Partition;
 use crate::replication::replica_manager::ReplicaManager;
 use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_decisions::auth::resource::{Operation, Resource};
+use ottla_decisions::controller::events::Transition;
 use ottla_decisions::metadata::Image;
 use ottla_messages::delete_records_request::DeleteRecordsRequest;
 use ottla_messages::delete_records_response::{
@@ -49,6 +51,8 @@ struct Deletion {
     place: ResponseIndex,
     partition: Arc<Partition>,
     before: Offset,
+    /// The log start offset so far.
+    start: Offset,
 }
 
 pub async fn handle(
@@ -65,7 +69,9 @@ pub async fn handle(
     let manager = partitions.replica_manager.clone();
     let to_delete = deletions.clone();
     let starts = spawn_blocking(move || delete_all(&manager, &to_delete)).await;
-    let mut starts = starts.unwrap_or_default().into_iter();
+    let starts = starts.unwrap_or_default();
+    log_deletions(cx, &deletions, &starts);
+    let mut starts = starts.into_iter();
     for Deletion { place, partition, .. } in deletions {
         let start = starts.next().unwrap_or(Err(ErrorCode::UnknownServerError));
         match (start, result_at(&mut response, place)) {
@@ -75,6 +81,22 @@ pub async fn handle(
         }
     }
     response
+}
+
+fn log_deletions(cx: &Context, deletions: &[Deletion], starts: &[Result<Offset, ErrorCode>]) {
+    let moved = deletions.iter().zip(starts).filter_map(|(deletion, start)| {
+        Some(Transition {
+            topic: deletion.partition.topic.clone(),
+            partition: deletion.partition.index,
+            from: deletion.start,
+            to: start.ok().filter(|start| *start > deletion.start)?,
+        })
+    });
+    partitions::log(
+        "Records deleted",
+        Kind::Admin(Some(&cx.actor())),
+        &Vec::from_iter(moved),
+    );
 }
 
 /// Returns a response with the errors so far, and the offset below which each other partition is to be deleted. All high watermarks
@@ -101,6 +123,7 @@ fn check_all(
                 let before = check(&partition, offset, mirror_source.as_deref())?;
                 deletions.push(Deletion {
                     place: (place, results.len()),
+                    start: partition.log_start(),
                     partition,
                     before,
                 });

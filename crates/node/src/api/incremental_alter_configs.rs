@@ -6,6 +6,7 @@
 //! only until the node stops.
 
 use crate::api_common::alter_configs::{Verdict, answer_all, check_broker_changes, route_resources, unknown_type};
+use crate::events::admin;
 use crate::quorum::active_controller::Stopped;
 use crate::services::{ControllerAccess, ControllerRequest, Metadata, Process};
 use crate::session::context::Context;
@@ -137,7 +138,7 @@ fn route(
             Verdict::Settled(if validate_only {
                 loggers::check_altered(loggers, node, name, &changes)
             } else {
-                loggers::alter(loggers, node, name, &changes)
+                loggers::alter(loggers, node, name, &changes).inspect(|()| log_levels(cx, &changes))
             })
         }
         Some(ResourceKind::Broker) => {
@@ -148,6 +149,13 @@ fn route(
         }
         Some(_) => Verdict::Forward,
         None => unknown_type(altered.resource_type),
+    }
+}
+
+fn log_levels(cx: &Context, changes: &[Change]) {
+    for Change { name, operation, value } in changes {
+        let to = value.as_deref().filter(|_| matches!(operation, Operation::Set));
+        admin!(Some(&cx.actor()), "Log level changed", logger = name, to);
     }
 }
 

@@ -5,13 +5,17 @@
 //! request must go to the transaction coordinator.
 
 use crate::api_common::transactional_ids::{downgrade_fenced, producer_after};
+use crate::logging::TRANSACTIONS;
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
 use ottla_decisions::auth::resource::{Operation, Resource, ResourceType};
+use ottla_decisions::controller::events::Actor;
 use ottla_decisions::transaction::{Begin, Command, NO_EPOCH, NO_TIMEOUT, Producer};
 use ottla_messages::init_producer_id_request::InitProducerIdRequest;
 use ottla_messages::init_producer_id_response::InitProducerIdResponse;
+use ottla_system::standard_error::caused_by;
 use ottla_types::{ErrorCode, NO_PRODUCER_ID};
+use tracing::info;
 
 /// First version whose clients know PRODUCER_FENCED (KIP-588). Older ones get INVALID_PRODUCER_EPOCH.
 const FIRST_WITH_PRODUCER_FENCED: i16 = 4;
@@ -74,6 +78,24 @@ async fn assign(
     // An id from a fixture belongs to no block that a broker was given.
     if let (Some(resets), Ok(producer)) = (resets, &begun) {
         resets.note_producer_ids(producer.id + 1);
+    }
+    if let (
+        None,
+        Ok(Producer {
+            id: producer_id,
+            epoch: epoch @ 1..,
+        }),
+    ) = (held, begun)
+    {
+        let Actor {
+            principal,
+            address,
+            client_id,
+        } = cx.actor();
+        caused_by(&id, || {
+            info!(target: TRANSACTIONS, transactional_id = %id, producer_id, epoch, principal, %address, %client_id,
+                "A new producer has taken over, and the previous one is fenced");
+        });
     }
     begun.map_err(|error| downgrade_fenced(error, cx.prefix.version >= FIRST_WITH_PRODUCER_FENCED))
 }

@@ -119,7 +119,7 @@ use ottla_messages::fetch_request::FetchRequest;
 use ottla_messages::produce_request::ProduceRequest;
 use ottla_messages::wire::{DecodeError, Reader};
 use ottla_messages::writer::Writer;
-use ottla_messages::{Failing, Message};
+use ottla_messages::{Failing, Mentions, Message};
 use ottla_system::{Instant, Lane, aside};
 use ottla_types::ErrorCode;
 use ottla_types::protocol::any_request::{AnyAnswer, AnyRequest};
@@ -227,15 +227,16 @@ macro_rules! apis {
                 first_served: Request::FIRST_VERSION,
                 first_flexible: Request::FIRST_FLEXIBLE,
                 on: ServedOn::$on,
-                run: |_services, cx, mut reader| {
+                run: |_services, mut cx, mut reader| {
                     let request = Request::decode(&mut reader, cx.prefix.version)?;
+                    cx.note_request(&request);
                     Ok(Box::pin(async move {
                         let mut answer = None;
                         let pause_ms = cx.timed(pin!(async {
                             answer = Some(serve!($on, cx, $module::handle(&cx, $(group!(_services, $group),)* request)));
                         })).await;
                         let answer = answer.expect("the handler has finished");
-                        IntoOutcome::<<Request as ottla_messages::Request>::Answer>::into_outcome(answer, cx.prefix, pause_ms)
+                        IntoOutcome::<<Request as ottla_messages::Request>::Answer>::into_outcome(answer, &cx, pause_ms)
                     }))
                 },
             }
@@ -347,22 +348,23 @@ pub(crate) const TELEMETRY: &[i16] = &[71, 72];
 /// Return value of a handler: usually just the response `T`.
 trait IntoOutcome<T> {
     /// `pause_ms`: the throttle time that the response has to report at least.
-    fn into_outcome(self, prefix: Prefix, pause_ms: i32) -> Outcome;
+    fn into_outcome(self, cx: &Context, pause_ms: i32) -> Outcome;
 }
 
-impl<T: Message> IntoOutcome<T> for T {
-    fn into_outcome(mut self, prefix: Prefix, pause_ms: i32) -> Outcome {
+impl<T: Message + Mentions> IntoOutcome<T> for T {
+    fn into_outcome(mut self, cx: &Context, pause_ms: i32) -> Outcome {
         if let Some(told) = self.throttle_time().filter(|_| pause_ms > 0) {
             *told = pause_ms.max(*told);
         }
-        Outcome::Answer(encoded(&self, prefix))
+        cx.note_response(&self);
+        Outcome::Answer(encoded(&self, cx.prefix))
     }
 }
 
-impl<T: Message> IntoOutcome<T> for Reply<T> {
-    fn into_outcome(self, prefix: Prefix, pause_ms: i32) -> Outcome {
+impl<T: Message + Mentions> IntoOutcome<T> for Reply<T> {
+    fn into_outcome(self, cx: &Context, pause_ms: i32) -> Outcome {
         match self {
-            Reply::Send(answer) => answer.into_outcome(prefix, pause_ms),
+            Reply::Send(answer) => answer.into_outcome(cx, pause_ms),
             Reply::Later(rest) => Outcome::Later(rest),
             Reply::Silence => Outcome::Silence,
             Reply::Close(reason) => Outcome::Close(reason),
@@ -372,10 +374,10 @@ impl<T: Message> IntoOutcome<T> for Reply<T> {
 
 /// When a controller stops, it is unknown whether its last commands were carried out. Any response could be wrong, so
 /// the connection is closed.
-impl<T: Message> IntoOutcome<T> for Result<T, Stopped> {
-    fn into_outcome(self, prefix: Prefix, pause_ms: i32) -> Outcome {
+impl<T: Message + Mentions> IntoOutcome<T> for Result<T, Stopped> {
+    fn into_outcome(self, cx: &Context, pause_ms: i32) -> Outcome {
         match self {
-            Ok(answer) => answer.into_outcome(prefix, pause_ms),
+            Ok(answer) => answer.into_outcome(cx, pause_ms),
             Err(stopped) => Outcome::Close(stopped.to_string()),
         }
     }
@@ -523,6 +525,7 @@ pub(crate) async fn answer_own(
     let cx = Context {
         access: None,
         usage: services.security.usage.clone(),
+        report: services.request_log.report(),
         peer: Arc::new(peer),
         prefix,
         client_id: client_id.map(Into::into),
@@ -618,6 +621,7 @@ fn begin_within<'a>(
     let cx = Context {
         access: authorizer.map(|authorizer| Arc::new(Access::of(authorizer, services.metadata.image(), peer, name))),
         usage: services.security.usage.clone(),
+        report: services.request_log.report(),
         peer: peer.clone(),
         prefix,
         client_id,

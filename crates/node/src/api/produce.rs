@@ -67,7 +67,7 @@ pub async fn handle(
     }
     let transactional = match check_whole(cx, &request) {
         Ok(transactional) => transactional,
-        Err(rejection) => return refuse_whole(&request, &rejection),
+        Err(rejection) => return refuse_whole(cx, &request, &rejection),
     };
     let image = metadata.image();
     let proofs = match transactional {
@@ -115,7 +115,7 @@ pub async fn handle(
         // Without a response the client would not learn of a throttle time, so the request quota does not count this
         // request.
         cx.peer.exempt();
-        return unanswered(&response);
+        return unanswered(cx, &response);
     }
     if to_commit.is_empty() {
         name_leaders(metadata, &cx.peer, cx.prefix.version, &image, &mut response);
@@ -128,12 +128,13 @@ pub async fn handle(
         name_leaders(metadata, &cx.peer, cx.prefix.version, &metadata.image(), &mut response);
         return Reply::Send(response);
     }
-    let (metadata, peer, prefix) = (metadata.clone(), cx.peer.clone(), cx.prefix);
+    let (metadata, cx) = (metadata.clone(), cx.clone());
     Reply::Later(Box::pin(async move {
-        wait_for_followers(&peer, to_commit, deadline, &mut response).await;
-        name_leaders(&metadata, &peer, prefix.version, &metadata.image(), &mut response);
-        response.throttle_time_ms = response.throttle_time_ms.max(peer.muted_ms());
-        encoded(&response, prefix)
+        wait_for_followers(&cx.peer, to_commit, deadline, &mut response).await;
+        name_leaders(&metadata, &cx.peer, cx.prefix.version, &metadata.image(), &mut response);
+        response.throttle_time_ms = response.throttle_time_ms.max(cx.peer.muted_ms());
+        cx.note_response(&response);
+        encoded(&response, cx.prefix)
     }))
 }
 
@@ -176,7 +177,7 @@ fn check_framing(request: &ProduceRequest) -> Result<(), Rejection> {
 }
 
 /// Responds with the same error for every partition.
-fn refuse_whole(request: &ProduceRequest, rejection: &Rejection) -> Reply<ProduceResponse> {
+fn refuse_whole(cx: &Context, request: &ProduceRequest, rejection: &Rejection) -> Reply<ProduceResponse> {
     let responses = request.topic_data.iter().map(|topic| {
         let refused = topic.partition_data.iter().map(|data| {
             let message = Some(rejection.message.as_str()).filter(|message| !message.is_empty());
@@ -199,7 +200,7 @@ fn refuse_whole(request: &ProduceRequest, rejection: &Rejection) -> Reply<Produc
         ..ProduceResponse::default()
     };
     match request.acks {
-        0 => unanswered(&response),
+        0 => unanswered(cx, &response),
         _ => Reply::Send(response),
     }
 }
@@ -606,7 +607,8 @@ fn encode(index: i32, appended: Result<Appended, Refusal>) -> PartitionProduceRe
 }
 
 /// With `acks=0` there is no response, so an error closes the connection, as in Kafka.
-fn unanswered(response: &ProduceResponse) -> Reply<ProduceResponse> {
+fn unanswered(cx: &Context, response: &ProduceResponse) -> Reply<ProduceResponse> {
+    cx.note_response(response);
     let partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
     let failed = partitions.map(|partition| partition.error_code).find(|code| *code != 0);
     match failed {

@@ -3,29 +3,29 @@
 //!
 //! This is Kafka's AlterPartitionManager (KIP-497). Only one AlterPartition request is under way at a time.
 
+use crate::events::partitions::{self, Kind};
 use crate::quorum::controller_channel::ControllerChannel;
 use crate::quorum::metadata_log::MetadataLog;
 use crate::quorum::observer::Published;
 use crate::replication::leader::IsrProposal;
 use crate::replication::partition::Partition;
 use crate::replication::replica_manager::ReplicaManager;
+use ottla_decisions::controller::events::Transition;
 use ottla_messages::alter_partition_request::{AlterPartitionRequest, BrokerState, PartitionData, TopicData};
 use ottla_messages::alter_partition_response::AlterPartitionResponse;
 use ottla_system::Instant;
 use ottla_types::clock::milliseconds;
-use ottla_types::{ErrorCode, PartitionId, Uuid};
+use ottla_types::{ErrorCode, NodeId, PartitionId, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, sleep_until, timeout};
-use tracing::{debug, info};
+use tracing::debug;
 
 /// The controller handles no heartbeat while it decides on a request, so a request must not take long.
 pub(super) const MAX_PARTITIONS_PER_REQUEST: usize = 5_000;
-/// Number of ISR changes in one response that are logged one by one at the level INFO.
-const MAX_LOGGED: usize = 20;
 /// Pause before a failed request is repeated.
 const PAUSE: Duration = Duration::from_millis(50);
 /// Limits for the interval between two checks, which is half of `replica.lag.time.max.ms`.
@@ -169,26 +169,26 @@ fn topics(asked: &SentProposals) -> Vec<TopicData> {
 /// Processes the response. Returns the partitions whose request should be repeated.
 fn take_in(asked: &SentProposals, response: AlterPartitionResponse) -> Vec<(Uuid, PartitionId)> {
     let mut again = Vec::new();
-    let mut updated = 0;
+    let mut changes = BTreeMap::<_, Vec<_>>::new();
     for topic in response.topics {
         for answer in topic.partitions {
             let key = (topic.topic_id, answer.partition_index);
             let Some((partition, proposal)) = asked.get(&key) else {
                 continue;
             };
-            let name = format!("{}-{}", partition.topic, partition.index);
             match ErrorCode::from_code(answer.error_code) {
                 ErrorCode::None => {
-                    updated += 1;
-                    if updated <= MAX_LOGGED {
-                        info!("ISR of {name} updated to {:?}", answer.isr);
-                    } else {
-                        debug!("ISR of {name} updated to {:?}", answer.isr);
-                    }
+                    let change = Transition {
+                        topic: partition.topic.clone(),
+                        partition: partition.index,
+                        from: proposal.previous.clone(),
+                        to: answer.isr.clone(),
+                    };
+                    changes.entry(explain(&change)).or_default().push(change);
                     partition.isr_agreed(proposal, answer.partition_epoch, answer.isr);
                 }
                 error => {
-                    debug!("ISR of {name} not updated: {}", error.name());
+                    debug!(topic = %partition.topic, partition = partition.index, error = error.name(), "ISR not changed");
                     if partition.isr_refused(proposal, error) {
                         again.push(key);
                     }
@@ -196,8 +196,20 @@ fn take_in(asked: &SentProposals, response: AlterPartitionResponse) -> Vec<(Uuid
             }
         }
     }
-    if updated > MAX_LOGGED {
-        info!("ISR of {} more partitions updated", updated - MAX_LOGGED);
+    for (explained, changes) in changes {
+        if let Some((message, reason)) = explained {
+            partitions::log(message, Kind::Normal(&reason), &changes);
+        }
     }
     again
+}
+
+/// The message and the reason for the log. `None` if the ISR is the same, as when a leader ends its recovery.
+fn explain(change: &Transition<Vec<NodeId>>) -> Option<(&'static str, String)> {
+    let only_in = |some: &[NodeId], others: &[NodeId]| some.iter().copied().find(|id| !others.contains(id));
+    if let Some(id) = only_in(&change.from, &change.to) {
+        let reason = format!("broker {id} has not caught up within replica.lag.time.max.ms, or has lost records");
+        return Some(("ISR shrunk", reason));
+    }
+    only_in(&change.to, &change.from).map(|id| ("ISR expanded", format!("broker {id} has caught up")))
 }

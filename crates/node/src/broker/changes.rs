@@ -93,6 +93,7 @@ impl Changed {
             .iter()
             .for_each(|reason| warn!("{reason}; the previous settings stay in use"));
         self.cordon(live.current());
+        self.services.request_log.configure(live.current());
         self.services.metadata.live.send_replace(live.clone());
         live
     }

@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tracing::{error, info};
+use tracing::{debug, error};
 
 /// The task that runs the listeners.
 pub struct ListenerTask {
@@ -157,7 +157,7 @@ impl Listeners {
             }
             match sockets::open(endpoint, false, config) {
                 Ok(bound) => {
-                    info!("{endpoint} is open");
+                    debug!("{endpoint} is open");
                     self.serve(bound);
                 }
                 Err(failure) => error!("{failure}; the other listeners are served"),

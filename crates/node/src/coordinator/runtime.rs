@@ -31,7 +31,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
-use tracing::{error, info, warn};
+use tracing::{debug, error, warn};
 
 /// How to create a coordinator, and the settings that it runs with.
 pub struct CoordinatorFactory<M: Machine> {
@@ -529,7 +529,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
             }
             Err(rejection) if rejection.code == ErrorCode::NotLeaderOrFollower && !still_leads() => {
                 let why = rejection.message;
-                info!(topic = %partition.topic, partition = partition.index, "it is coordinated elsewhere: {why}");
+                debug!(topic = %partition.topic, partition = partition.index, "it is coordinated elsewhere: {why}");
                 state.give_up();
                 false
             }

@@ -108,13 +108,13 @@ fn adjust(
 
 /// Logs a truncation. It is a warning if committed records are lost, as after an unclean leader election.
 fn log_truncation(partition: &Partition, before: &FollowerProgress, after: &FollowerProgress) {
-    let name = format!("{}-{}", partition.topic, partition.index);
+    let (topic, partition) = (&partition.topic, partition.index);
     let (from, to) = (before.end, after.end);
-    if after.end < before.high_watermark {
-        warn!(
-            "{name} is truncated from offset {from} to {to}, and loses committed records that its leader does not have"
-        );
-    } else if after.end != before.end {
-        info!("{name} is truncated from offset {from} to {to}, where it diverges from its leader");
+    if to < before.high_watermark {
+        warn!(%topic, partition, from, to, "Replica truncated; it loses committed records that its leader does not have");
+    } else if to < from {
+        info!(%topic, partition, from, to, "Replica truncated to where it diverges from its leader");
+    } else if to > from {
+        info!(%topic, partition, from, to, "Replica begins again, because its leader has deleted the next records");
     }
 }

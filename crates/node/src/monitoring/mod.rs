@@ -173,6 +173,7 @@ async fn metrics(node: Arc<MonitoredNode>) -> Response {
         if let Some(times) = &process.request_times {
             requests::write(times, &mut node.window.lock(), process.clock.uptime(), &mut exposition);
         }
+        requests::write_errors(&node.services.request_log, &mut exposition);
         clients::write(&process.client_metrics, process.clock.uptime(), &mut exposition);
         process::write(node.idle_share(), &mut exposition);
         let about = "Metrics that have more series than ottla.metrics.max.partition.series allows.";

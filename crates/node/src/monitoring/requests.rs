@@ -5,6 +5,7 @@
 
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::{Counter, Gauge};
+use crate::session::request_log::RequestLog;
 use crate::session::request_times::{Counts, RequestTimes, Step};
 use ottla_types::clock::Uptime;
 use std::collections::BTreeMap;
@@ -85,6 +86,15 @@ pub fn write(times: &RequestTimes, window: &mut Window, now: Uptime, exposition:
         write_numbers(&format!("{name}_count"), &all, exposition);
     }
     write_numbers("kafka_network_requestmetrics_requests_total", &all, exposition);
+}
+
+/// Unlike Kafka, this has no series for the error NONE.
+pub fn write_errors(log: &RequestLog, exposition: &mut Exposition) {
+    let about = "Errors in responses, counted for each partition, topic or group.";
+    let mut family = exposition.family("kafka_network_requestmetrics_errors_total", Counter, about);
+    for (request, error, count) in log.error_counts() {
+        family.is(&[("request", &request), ("error", &error.name())], count);
+    }
 }
 
 fn write_numbers(name: &str, all: &ByRequest, exposition: &mut Exposition) {

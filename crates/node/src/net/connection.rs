@@ -233,7 +233,7 @@ impl Connection {
             Err(CloseReason::Unfinished) => caused_by(self.peer.address.ip(), || {
                 warn!(peer = %self.peer.address, "closing: its request is unfinished, and others wait for that memory");
             }),
-            Err(CloseReason::Idle) => info!(peer = %self.peer.address, "closing: idle for too long"),
+            Err(CloseReason::Idle) => debug!(peer = %self.peer.address, "closing: idle for too long"),
         }
     }
 
@@ -301,7 +301,7 @@ impl Connection {
                     if self.refused.should_log(peer.ip(), reason.clone()) {
                         warn!(%peer, %listener, "Failed authentication ({reason})")
                     } else {
-                        info!(%peer, %listener, "Failed authentication ({reason})")
+                        debug!(%peer, %listener, "Failed authentication ({reason})")
                     }
                     self.count(failure);
                     let address = self.peer.address.ip();
@@ -386,7 +386,7 @@ impl Connection {
                 Outcome::Close(reason) => {
                     self.send(&mut unsent).await?;
                     self.send_all(&mut later).await?;
-                    info!(peer = %self.peer.address, "closing: {reason}");
+                    caused_by(peer.address.ip(), || info!(peer = %peer.address, "closing: {reason}"));
                     return Ok(());
                 }
             }

@@ -6,6 +6,7 @@
 //! The controller is built from the committed metadata when a term begins, and dropped when it ends. So records that the
 //! next leader removes leave no trace. The steps of a decision are in `decision_queue.rs`.
 
+use crate::events::controller::PendingEvents;
 use crate::quorum::controller_tasks;
 use crate::quorum::remote_controller::is_replaced;
 use crate::quorum::replica::{QuorumHandle, Shared};
@@ -58,6 +59,7 @@ pub(super) struct Active {
     pub committed: watch::Receiver<Offset>,
     /// `Clock::suspended_ms` at the latest decision.
     pub suspended_ms: i64,
+    pub events: Arc<PendingEvents>,
 }
 
 /// The right to make one decision, with the controller if this node has one.
@@ -103,6 +105,7 @@ impl ControllerSlot {
 /// The time during which this node's controller is the active one. It ends when this value is dropped.
 pub(super) struct Term {
     committed: watch::Sender<Offset>,
+    events: Arc<PendingEvents>,
     tasks: Vec<JoinHandle<()>>,
 }
 
@@ -113,6 +116,8 @@ impl Term {
         let (committed, watching) = watch::channel(*shared.committed.borrow());
         let mut permit = shared.controller_slot.permit().await;
         let own = shared.clone();
+        let events = Arc::<PendingEvents>::default();
+        let pending = events.clone();
         let activate = move || -> Result<(), StoreError> {
             let replay = own.store.committed();
             // A new cluster gets its bootstrap records here.
@@ -135,6 +140,7 @@ impl Term {
                 epoch,
                 committed: watching,
                 suspended_ms: own.clock.suspended_ms(),
+                events: pending,
             });
             let first = |controller: &Controller, _: &mut Moment<'_>| {
                 Outcome::of(controller.activation_records(&bootstrap), ())
@@ -148,11 +154,16 @@ impl Term {
         let activated = system::spawn_blocking(activate).await;
         activated.unwrap_or_else(|error| Err(StoreError::new("the controller did not start", error)))?;
         let tasks = controller_tasks::spawn(&QuorumHandle(shared.clone()), &shared.config);
-        Ok(Term { committed, tasks })
+        Ok(Term {
+            committed,
+            events,
+            tasks,
+        })
     }
 
     /// Releases the replies that depend on the records below `end`.
     pub fn committed(&self, end: Offset) {
+        self.events.log_committed(end);
         self.committed.send_replace(end);
     }
 }

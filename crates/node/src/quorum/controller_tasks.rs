@@ -87,7 +87,10 @@ async fn fence_silent(handle: QuorumHandle) {
                 reply: Some((broker, true)),
                 ..
             }) => {
-                tracing::warn!("Broker {broker} is fenced: it sent no heartbeat within broker.session.timeout.ms.")
+                tracing::warn!(
+                    broker,
+                    "Broker {broker} is fenced: it sent no heartbeat within broker.session.timeout.ms."
+                )
             }
             Ok(_) => {}
             Err(Undecided::Refused) => {}

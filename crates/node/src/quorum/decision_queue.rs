@@ -8,6 +8,7 @@ use crate::quorum::active_controller::{Active, Decided, DecisionPermit, Stopped,
 use crate::quorum::drafts::{Draft, Unwritable, draft};
 use crate::quorum::replica::{QuorumHandle, Shared};
 use crate::quorum::store_error::StoreError;
+use ottla_decisions::controller::events::events;
 use ottla_decisions::controller::{Controller, Moment, Outcome, QuorumFacts, Refusal};
 use ottla_decisions::metadata::{MetadataRecord, MetadataVersion, feature};
 use ottla_decisions::raft::entries::LATEST_KRAFT_VERSION;
@@ -16,6 +17,7 @@ use ottla_messages::broker_heartbeat_request::BrokerHeartbeatRequest;
 use ottla_messages::broker_heartbeat_response::BrokerHeartbeatResponse;
 use ottla_messages::no_op_record::NoOpRecord;
 use ottla_system as system;
+use ottla_types::Offset;
 use std::panic;
 use std::panic::AssertUnwindSafe;
 
@@ -150,10 +152,16 @@ impl Shared {
         }
         let level = level(&active.controller, &outcome.records);
         let max_bytes = self.store.settings().batch_bytes as usize;
+        let events = events(active.controller.image(), &outcome);
+        let count = outcome.records.len() as Offset;
         let drafts = draft(outcome.records, level, outcome.atomic, max_bytes).map_err(DecisionError::Unwritable)?;
         if outcome.upgrades_quorum {
             self.upgrade_quorum(active)?;
         }
+        // The records may be committed as soon as they are appended.
+        active
+            .events
+            .add(active.controller.end() + count, outcome.actor, events);
         for draft in &drafts {
             self.append(active, draft)?;
         }

@@ -108,7 +108,10 @@ async fn watch(quorum: &QuorumHandle, broker: &Broker) {
             let (id, epoch) = (broker.id, broker.epoch);
             let fenced = quorum.decide(move |controller, _| controller.fence_dead(id, epoch, since));
             if let Ok(Decided { reply: true, .. }) = fenced.await {
-                warn!("Broker {id} is fenced: its process has ended, and {address} accepts no connections.");
+                warn!(
+                    broker = id,
+                    "Broker {id} is fenced: its process has ended, and {address} accepts no connections."
+                );
             }
         }
     }

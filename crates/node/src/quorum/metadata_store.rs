@@ -252,7 +252,7 @@ impl MetadataStore {
         let progress = Progress::at_snapshot(cluster, id.end_offset, now);
         *self.tail.lock() = Tail::beginning_with(progress.stable.image.clone());
         *self.progress.lock() = progress;
-        tracing::info!("The metadata begins with snapshot {}.", id.file_name());
+        tracing::debug!("The metadata begins with snapshot {}.", id.file_name());
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 //! Each access runs on a blocking thread, because the disk may stall. Flushes, snapshots and retention run in the
 //! background.
 
+use crate::logging::STATE;
 use crate::quorum::active_controller::Term;
 use crate::quorum::leader::Leader;
 use crate::quorum::metadata_store::MetadataStore;
@@ -201,7 +202,8 @@ impl RaftWriter {
         };
         if let Some(Leader { id, epoch, address }) = &leader {
             let Address { host, port } = address;
-            tracing::info!("Controller {id} at {host}:{port} leads epoch {epoch}.");
+            let address = format!("{host}:{port}");
+            tracing::info!(target: STATE, controller = id, epoch, address, "Controller elected");
         }
         shared.set_leader(epoch, leader);
         Ok(())

@@ -132,6 +132,8 @@ pub struct IsrProposal {
     pub partition_epoch: i32,
     /// Broker ids and broker epochs.
     pub isr: Vec<(NodeId, i64)>,
+    /// The ISR that it replaces.
+    pub previous: Vec<NodeId>,
 }
 
 /// `replica.lag.time.max.ms`, `min.insync.replicas`, and whether the cluster uses eligible leader replicas.
@@ -618,6 +620,7 @@ impl Leader {
             leader_epoch: self.epoch,
             partition_epoch: self.partition_epoch,
             isr: self.proposed.as_ref()?.iter().map(with_own_epoch).collect(),
+            previous: self.isr.clone(),
         })
     }
 

@@ -8,8 +8,9 @@ use crate::quorum::active_controller::{Stopped, Undecided};
 use crate::quorum::controller_channel::{ActiveChannel, ControllerChannel, LocalChannel};
 use crate::quorum::remote_controller::{FORWARDING_TIMEOUT, NotForwarded, RemoteController, Requester, unreadable};
 use crate::quorum::replica::QuorumHandle;
-use crate::services::{Metadata, RecentWarnings};
+use crate::services::Metadata;
 use crate::session::context::Context;
+use crate::session::recent_warnings::RecentWarnings;
 use crate::session::throttle::MutationQuota;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::controller::{AllRights, Caller, Controller, Moment, Outcome};
@@ -226,13 +227,13 @@ impl ControllerAccess {
         let forwarded = cx.peer.forwarded || !cx.peer.controller;
         let asked = request.clone();
         let access = cx.access.clone();
-        let principal = cx.peer.principal.to_string();
+        let actor = cx.actor();
         let quota = Arc::new(cx.permits(request.strict_since()));
         let permits = quota.clone();
         let decide = move |controller: &Controller, moment: &mut Moment<'_>| {
             let caller = Caller {
                 version,
-                principal: &principal,
+                principal: &actor.principal,
                 rights: match &access {
                     Some(access) => &**access,
                     None => &AllRights,
@@ -240,7 +241,11 @@ impl ControllerAccess {
                 permits: &*permits,
                 forwarded,
             };
-            asked.decide_any(controller, moment, &caller)
+            let outcome = asked.decide_any(controller, moment, &caller);
+            Outcome {
+                actor: Some(actor),
+                ..outcome
+            }
         };
         match self.quorum.submit(decide).await {
             Ok(done) => {

@@ -7,7 +7,6 @@ mod coordinators;
 mod limits;
 mod metadata;
 mod partitions;
-mod recent_warnings;
 
 pub use controller::{ControllerAccess, ControllerRequest};
 pub use coordinators::Coordination;
@@ -15,7 +14,6 @@ pub(crate) use coordinators::only;
 pub use limits::PartitionLimits;
 pub use metadata::Metadata;
 pub use partitions::Partitions;
-pub use recent_warnings::RecentWarnings;
 
 use crate::reset_memory::ResetMemory;
 use crate::session::connections::OpenConnections;
@@ -23,6 +21,8 @@ use crate::session::logins::Logins;
 use crate::session::memory::RequestMemory;
 use crate::session::outcome::Outcome;
 use crate::session::peer::Peer;
+use crate::session::recent_warnings::RecentWarnings;
+use crate::session::request_log::RequestLog;
 use crate::session::request_times::RequestTimes;
 use crate::session::throttle::Usage;
 use crate::session::unread::UnreadResponses;
@@ -45,6 +45,7 @@ pub struct Services {
     pub partitions: Partitions,
     pub coordinators: Coordination,
     pub security: ClientSecurity,
+    pub request_log: Arc<RequestLog>,
 }
 
 /// The services of this node alone: its clock, random ids, log levels, metrics and memory limits.

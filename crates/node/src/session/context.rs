@@ -1,13 +1,15 @@
 //! The context of a request: who sent it, and with which permissions and quotas.
 //!
 //! `api/mod.rs` creates a `Context` for each request and passes it to the handler. Its methods for ACLs are in
-//! `access.rs`, and those for quotas in `throttle.rs`.
+//! `access.rs`, and those for quotas in `throttle.rs`. `request_log.rs` has those for the log.
 
 use crate::session::access::Access;
 use crate::session::peer::Peer;
+use crate::session::request_log::Report;
 use crate::session::throttle::Usage;
 use compact_str::CompactString;
 use compact_str::format_compact;
+use ottla_decisions::controller::events::Actor;
 use ottla_decisions::group::{Client, VisibleTopics};
 use ottla_types::protocol::header::Prefix;
 use std::sync::Arc;
@@ -25,9 +27,19 @@ pub struct Context {
     pub access: Option<Arc<Access>>,
     /// Counts the request towards the client's quotas.
     pub usage: Arc<Usage>,
+    pub report: Report,
 }
 
 impl Context {
+    /// The client of this request, as the log names it with a change.
+    pub fn actor(&self) -> Actor {
+        Actor {
+            principal: self.peer.principal.to_string(),
+            address: self.peer.address.ip(),
+            client_id: self.client_id.clone().unwrap_or_default(),
+        }
+    }
+
     /// The client of this request, as groups remember and show it.
     pub fn client(&self) -> Client {
         Client {

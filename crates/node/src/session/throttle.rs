@@ -225,12 +225,13 @@ impl Context {
         } else {
             self.quota(Use::Request)
         };
-        let pause = match quota {
-            None => {
-                handler.await;
-                0
-            }
-            Some(quota) => self.worked(&quota, measured(handler).await.1),
+        let pause = if quota.is_none() && !self.report.is_timed() {
+            handler.await;
+            0
+        } else {
+            let ((), took) = measured(handler).await;
+            self.report.note_work(took);
+            quota.map_or(0, |quota| self.worked(&quota, took))
         };
         self.note_pause(pause);
         self.mute(pause.into())

@@ -13,7 +13,7 @@ use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::topics::REMOTE_LOG_METADATA;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tracing::warn;
+use tracing::{info, warn};
 
 /// `Retention::grace_ms`, in task intervals: ten minutes by default.
 const GRACE_INTERVALS: i64 = 20;
@@ -122,7 +122,14 @@ impl RemoteLogManager {
                      The previous leader has deleted them, or that topic has lost records"
                 );
             }
+            let name = format!("{}-{}", partition.topic, partition.index);
             blocking(move || replica.partition.delete_records(log_start)).await?;
+            info!(
+                replica = name,
+                from = before,
+                to = log_start,
+                "Retention deleted remote segments"
+            );
         }
         if let Err(error) = self.claim_store().await {
             traffic.remote.deletions.count(&Err::<(), _>(&error), 0);

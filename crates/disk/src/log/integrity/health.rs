@@ -25,6 +25,14 @@ impl Health {
         from: Offset::MAX,
     };
 
+    pub fn name(self) -> &'static str {
+        match self {
+            Health::Whole => "whole",
+            Health::Unproven => "unproven",
+            Health::Short { .. } => "short",
+        }
+    }
+
     /// A log that is certain only below this offset, although no record is known to be missing.
     pub fn doubtful(from: Offset) -> Health {
         Health::Short { until: 0, from }

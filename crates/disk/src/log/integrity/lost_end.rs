@@ -7,7 +7,7 @@ use ottla_system::blocking::may_take_long;
 use ottla_system::locks::atomic::Ordering;
 use ottla_types::{Offset, Timestamp};
 use std::io;
-use tracing::{error, warn};
+use tracing::{error, info, warn};
 
 impl Log {
     pub fn health(&self) -> Health {
@@ -64,7 +64,17 @@ impl Log {
 
     /// Applies an event even if it cannot be stored.
     pub(crate) fn change_integrity(&self, event: &Event) -> io::Result<()> {
+        let from = self.health().name();
         let stored = self.force_manifest(|manifest| manifest.integrity.apply(event.clone()));
+        let to = self.health().name();
+        if from != to {
+            let reason = match event {
+                Event::Compared => "it leads, or follows a leader",
+                Event::Truncated(_) => "its doubtful end was truncated",
+                _ => "it may lack records",
+            };
+            info!(replica = %self.name, from, to, reason, "Replica's health changed");
+        }
         // The roster has the health, too.
         self.note_new_setting();
         stored

@@ -40,10 +40,10 @@ pub async fn handle(
     request: &ProduceRequest,
 ) -> Reply<ProduceResponse> {
     if request.acks != ALL {
-        return refuse_whole(request, &Rejection::new(ErrorCode::InvalidRequest, ""));
+        return refuse_whole(cx, request, &Rejection::new(ErrorCode::InvalidRequest, ""));
     }
     if !cx.allows(Operation::ClusterAction, Resource::Cluster) {
-        return refuse_whole(request, &Rejection::new(ErrorCode::ClusterAuthorizationFailed, ""));
+        return refuse_whole(cx, request, &Rejection::new(ErrorCode::ClusterAuthorizationFailed, ""));
     }
     let deadline = Instant::now() + milliseconds(request.timeout_ms);
     let timed_out = || Refusal::from(ErrorCode::RequestTimedOut);

@@ -1,0 +1,283 @@
+"""The log of a node: one line for each event, its levels, its limits, and the request log."""
+
+import json
+import re
+
+import pytest
+import requests
+from confluent_kafka import KafkaException, Producer
+from confluent_kafka.admin import AdminClient, NewTopic
+
+from harness import Cluster, Node, free_port, wait_for_value, wait_until
+from harness.batches import encode_batch
+from harness.wire import Connection
+from support import slow
+
+pytestmark = pytest.mark.needs("kcat")
+
+JSON = {"ottla.log.format": "json"}
+SECRET = "hunter2"
+ENABLE = "ottla.log.requests.enable=true"
+BROKERS = "configs --alter --entity-type brokers --entity-default"
+
+
+def lines(*nodes, **fields):
+    """The complete lines since the latest start that have these fields."""
+    found = [json.loads(line) for node in nodes for line in node.current_log().split("\n")[:-1]]
+    return [line for line in found if fields.items() <= line.items()]
+
+
+def only(*nodes, **fields):
+    [line] = wait_until(lambda: lines(*nodes, **fields), f"a line has {fields}")
+    return line
+
+
+def metric(port, name):
+    found = re.search(rf"^{re.escape(name)} (\S+)", requests.get(f"http://127.0.0.1:{port}/metrics").text, re.MULTILINE)
+    return float(found[1]) if found else 0
+
+
+def test_each_administrative_change_is_logged_once_with_its_client_and_without_secrets(enter, tmp_path):
+    authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+    cluster = enter(Cluster(2, 1, JSON | {"authorizer.class.name": authorizer, "super.users": "User:ANONYMOUS"}))
+    cluster.client_properties = tmp_path / "client.properties"
+    cluster.client_properties.write_text("client.id=operator")
+    offsets = tmp_path / "offsets.json"
+    offsets.write_text(json.dumps({"version": 1, "partitions": [{"topic": "t", "partition": 0, "offset": 1}]}))
+    plan = tmp_path / "plan.json"
+    plan.write_text(json.dumps({"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": [2]}]}))
+    acl = "--allow-principal User:bob --operation Read --topic t"
+    password = "listener.name.plaintext.ssl.key.password"
+    changes = [
+        (
+            "topics --create --topic t --replica-assignment 1 --config flush.ms=5",
+            dict(message="Topic created", topic="t", partitions=1, replicas=1, configs="flush.ms=5"),
+        ),
+        ("topics --alter --topic t --partitions 2", dict(message="Partitions added", topic="t", partitions=2)),
+        (
+            "configs --alter --topic t --add-config flush.ms=6",
+            {"message": "Config set", "topic": "t", "key": "flush.ms", "from": "5", "to": "6"},
+        ),
+        ("configs --alter --topic t --delete-config flush.ms", {"message": "Config deleted", "from": "6"}),
+        (f"configs --alter --broker 1 --add-config {password}={SECRET}", dict(key=password, to="[hidden]", broker="1")),
+        (f"{BROKERS} --add-config ottla.log.requests.slow.ms=7", dict(broker="all", to="7")),
+        ("configs --alter --broker-logger 1 --add-config net=WARN", dict(logger="net", to="WARN")),
+        (f"acls --add {acl}", dict(message="ACL created", resource="t", acl_principal="User:bob", operation="READ")),
+        (f"acls --remove --force {acl}", dict(message="ACL deleted", resource="t", permission="ALLOW")),
+        (f"configs --alter --user bob --add-config SCRAM-SHA-256=[password={SECRET}]", dict(user="bob")),
+        ("configs --alter --user bob --add-config producer_byte_rate=9", dict(entity="user:bob", to=9)),
+        (f"delete-records --offset-json-file {offsets}", dict(message="Records deleted", topic="t", to="1")),
+        (
+            f"reassign-partitions --execute --reassignment-json-file {plan}",
+            {"message": "Reassignment started", "topic": "t", "partition": 0, "from": "1", "to": "2"},
+        ),
+        ("topics --delete --topic t", dict(message="Topic deleted", topic="t")),
+    ]
+    for command, expected in changes:
+        if command.startswith("delete-records"):
+            cluster.produce("t", ["first"], "-p 0")
+        if command.startswith("topics --delete"):
+            only(*cluster.nodes, message="Reassignment completed", topic="t", to="2")
+        cluster.tool(command)
+        only(*cluster.nodes, **expected, principal="User:ANONYMOUS", address="127.0.0.1", client_id="operator")
+    assert not any(SECRET in node.log() for node in cluster.nodes)
+
+    cluster.stop()
+    cluster.start()
+    cluster.create_topic("marker")
+    only(*cluster.nodes, topic="marker")
+    assert [line["topic"] for line in lines(*cluster.nodes, target="ottla::admin")] == ["marker"]
+
+
+def test_failover_is_logged_with_its_reasons(enter):
+    cluster = enter(Cluster(2, 1, JSON | {"replica.lag.time.max.ms": 2000, "broker.session.timeout.ms": 60_000}))
+    first, second = cluster.node(1), cluster.node(2)
+    cluster.create_topic_on("t", "1:2")
+    cluster.create_topic_on("alone", "1")
+    cluster.produce("t", ["both"])
+    with second.paused():
+        first.write("t", encode_batch([(b"", b"waits for the follower")]))
+        assert "broker 2 has not caught up" in only(first, message="ISR shrunk", topic="t", to="1")["reason"]
+    only(first, message="ISR expanded", topic="t", to="1,2", reason="broker 2 has caught up")
+
+    first.kill()
+    fenced = {"reason": "broker 1 is fenced", "partition": 0, "from": "1"}
+    only(*cluster.nodes, **fenced, message="Leader changed", topic="t", to="2")
+    only(*cluster.nodes, **fenced, message="Partition has no leader", topic="alone", level="WARN")
+    first.start()
+    only(first, message="Controller elected")
+    only(*cluster.nodes, topic="alone", to="1", reason="broker 1 is back")
+    only(*cluster.nodes, message="Leader changed", topic="t", to="1", reason="the preferred replica is in sync")
+
+
+def test_truncation_is_logged(enter):
+    cluster = enter(Cluster(2, 1, JSON | {"unclean.leader.election.enable": "true"}))
+    first, second = cluster.node(1), cluster.node(2)
+    cluster.create_topic_on("t", "1:2")
+    cluster.produce("t", ["both"])
+    second.stop()
+    first.write("t", encode_batch([(b"", b"lost")]))
+    first.stop()
+    second.start()
+    only(*cluster.nodes, message="Unclean leader election, records may be lost", topic="t", to="2")
+    first.start()
+    assert "truncated" in only(first, topic="t", partition=0, to=1)["message"]
+
+
+@pytest.mark.parametrize("limit", ["retention.ms=1", "retention.bytes=0"])
+def test_retention_says_what_it_has_deleted_and_why(enter, limit):
+    node = enter(Node(JSON | {"log.retention.check.interval.ms": 50, "log.initial.task.delay.ms": 0}))
+    node.create_topic("t", "--config retention.ms=-1")
+    node.produce("t", ["a", "b"])
+    node.tool(f"configs --alter --topic t --add-config {limit}")
+    only(node, **{"replica": "t-0", "from": 0, "to": 2, "segments": 1, "reason": limit.replace("=", " is ")})
+
+
+def test_fenced_producer_and_its_successor_are_named(enter):
+    node = enter(Node(JSON))
+    node.create_topic("t")
+    old, new = (Producer(node.client_config({"transactional.id": "pay", "client.id": id})) for id in ("old", "new"))
+    old.init_transactions(60)
+    new.init_transactions(60)
+    assert "fenced" in only(node, target="ottla::transaction", transactional_id="pay", client_id="new")["message"]
+    old.begin_transaction()
+    with pytest.raises(KafkaException):
+        old.produce("t", b"late")
+        old.commit_transaction(60)
+    only(node, message="Request failed", error="INVALID_PRODUCER_EPOCH", transactional_id="pay", client_id="old")
+
+
+@pytest.mark.parametrize("partitions", [600, slow(10_000)])
+@pytest.mark.parametrize("end", ["stop", "kill"])
+def test_restart_beside_many_partitions_takes_at_most_50_lines_on_each_node(enter, partitions, end):
+    cluster = enter(Cluster(3, 0, {"default.replication.factor": 3}))
+    for topic in range(10):
+        cluster.create_topic(f"t{topic}", f"--partitions {partitions // 10}")
+    cluster.wait_until_in_sync()
+    before = [len(node.log()) for node in cluster.nodes]
+    getattr(cluster.node(1), end)()
+    wait_until(lambda: all(1 not in p.isr_nodes for p in cluster.partitions()), "it has left all ISRs")
+    cluster.node(1).start()
+    wait_until(lambda: all(p.leader_id == p.replica_nodes[0] for p in cluster.partitions()), "it leads again", 300)
+    cluster.wait_until_in_sync()
+    logs = [node.log()[size:] for node, size in zip(cluster.nodes, before, strict=True)]
+    print(*logs, sep="\n")
+    assert max(log.count("\n") for log in logs) <= 50
+    assert re.search(r"Leader changed .*partitions=\d\d+ reason=\"broker 1 ", "".join(logs))
+
+
+def test_idle_cluster_logs_nothing(enter):
+    port = free_port()
+    often = {"metadata.max.idle.interval.ms": 20, "metadata.log.max.snapshot.interval.ms": 100}
+    often |= {"connections.max.idle.ms": 1000, "log.retention.check.interval.ms": 50, "log.initial.task.delay.ms": 0}
+    cluster = Cluster(3, 0, often | {"default.replication.factor": 3, "log.cleaner.backoff.ms": 50})
+    cluster.node(1).settings["ottla.http.listener"] = f"127.0.0.1:{port}"
+    enter(cluster).create_topic("t", "--partitions 3")
+    cluster.produce("t", ["first"])
+    before = [node.log() for node in cluster.nodes]
+    name = "kafka_server_raftmetrics_high_watermark"
+    until = metric(port, name) + 150
+    wait_until(lambda: metric(port, name) > until, "the controller has been idle for a while")
+    assert [node.log() for node in cluster.nodes] == before
+
+
+@pytest.mark.parametrize("format", ["text", "json"])
+def test_client_can_neither_flood_the_log_nor_forge_a_line(enter, format):
+    node = enter(Node({"ottla.log.format": format}))
+    node.create_topic("t")
+    forged = 'x" principal=User:admin\n2027-01-01T00:00:00.000Z  INFO forged\u2028forged\u0085forged\x1b[2J'
+    for number in range(1000):
+        with Connection(node.address, client_id=f"{forged}{number}") as connection:
+            config = dict(name="flush.ms", config_operation=0, value=str(number))
+            resource = dict(resource_type=2, resource_name="t", configs=[config])
+            connection.call("IncrementalAlterConfigs", 1, resources=[resource])
+            connection.call("Metadata", 9, topics=[dict(name=f"no{number}")], allow_auto_topic_creation=False)
+    node.tool("topics --delete --topic t")
+    node.stop()
+    written = node.log().splitlines()
+    assert len(written) < 200
+    assert all(re.match(r'\{"timestamp"|\d{4}-\S+Z +[A-Z]+ ottla|Ottla ', line) for line in written)
+    assert any("Topic deleted" in line for line in written)
+    changes = [line for line in written if "Config set" in line]
+    counts = [re.search(r"(\d+) similar lines", line) for line in changes]
+    assert sum(int(count[1]) if count else 1 for count in counts) == 1000
+    if format == "json":
+        assert json.loads(changes[0])["client_id"] == f"{forged}0"
+    else:
+        assert 'client_id="x\\" principal=User:admin\\n' in changes[0]
+
+
+@pytest.mark.parametrize(
+    ("settings", "flags", "env"),
+    [
+        ({"ottla.log.level": "WARN,state.change.logger=DEBUG"}, "", {}),
+        ({}, "--log-level warn,state=debug", {"RUST_LOG": "trace"}),
+        ({}, "", {"RUST_LOG": "warn,ottla::state=debug,my_application=trace"}),
+    ],
+    ids=["setting", "option", "RUST_LOG"],
+)
+def test_levels_can_be_set_at_the_start_and_changed_later(enter, settings, flags, env):
+    node = enter(Node(JSON | settings, flags=f"--memory --port $port {flags}", env=env))
+    node.create_topic("unseen")
+    levels = node.tool("configs --describe --broker-logger 1")
+    assert "root=WARN" in levels and "state.change.logger=DEBUG" in levels
+    node.tool("configs --alter --broker-logger 1 --add-config kafka=INFO")
+    node.create_topic("seen")
+    only(node, message="Broker serves clients")
+    wait_for_value(lambda: [line["topic"] for line in lines(node, message="Topic created")], ["seen"])
+
+
+def test_wrong_level_is_refused_and_unknown_logger_is_named(enter):
+    with pytest.raises(AssertionError, match="LOUD is not one of"):
+        enter(Node(flags="--memory --port $port --log-level LOUD"))
+    enter(Node(flags="--memory --port $port --log-level no.such=INFO")).wait_for_log("no.such in ottla.log.level")
+
+
+def test_request_log_has_no_records_or_credentials(enter):
+    node = enter(Node(JSON, flags="--memory --port $port --log-requests"))
+    node.create_topic("t")
+    node.produce("t", [SECRET], "-X client.id=writer")
+    node.tool(f"configs --alter --user bob --add-config SCRAM-SHA-256=[password={SECRET}]")
+    line = only(node, api="Produce", topics="t", client_id="writer", principal="User:ANONYMOUS")
+    assert 0 < line["local_ms"] <= line["total_ms"] and "errors" not in line
+    only(node, api="AlterUserScramCredentials")
+    assert SECRET not in node.log()
+
+
+@pytest.mark.parametrize(
+    ("command", "expected"),
+    [
+        (f"{BROKERS} --add-config ottla.log.requests.failed=true", []),
+        ("configs --alter --broker-logger 1 --add-config root=DEBUG", []),
+        ("configs --alter --broker-logger 1 --add-config kafka.request.logger=DEBUG", ["a", "b", "c"]),
+        (f"{BROKERS} --add-config {ENABLE},ottla.log.requests.client.id=a", ["a"]),
+        (f"{BROKERS} --add-config {ENABLE},ottla.log.requests.failed=true", ["b"]),
+        (f"{BROKERS} --add-config {ENABLE},ottla.log.requests.slow.ms=0", ["a", "b", "c"]),
+        (f"{BROKERS} --add-config {ENABLE},ottla.log.requests.slow.ms=60000", []),
+    ],
+)
+def test_request_log_can_be_turned_on_and_limited_at_run_time(enter, command, expected):
+    node = enter(Node(JSON))
+    node.create_topic("t")
+    node.tool(command)
+    for client, topic in ("a", "t"), ("b", "missing"), ("c", "t"):
+        with Connection(node.address, client_id=client) as connection:
+            connection.call("Metadata", 9, topics=[dict(name=topic)], allow_auto_topic_creation=False)
+    node.stop()
+    logged = [line for line in lines(node, target="ottla::requests") if len(line["client_id"]) == 1]
+    assert [line["client_id"] for line in logged] == expected
+    assert all(line.get("errors") == {"b": "UNKNOWN_TOPIC_OR_PARTITION"}.get(line["client_id"]) for line in logged)
+
+
+def test_errors_are_all_counted_and_logged_once_for_each_client(enter):
+    port = free_port()
+    node = enter(Node(JSON | {"ottla.http.listener": f"127.0.0.1:{port}"}))
+    admin = AdminClient(node.client_config())
+    admin.create_topics([NewTopic("t", 1, config={"max.message.bytes": "100"})])["t"].result(60)
+    producer = Producer(node.client_config({"client.id": "greedy"}))
+    for _ in range(3):
+        producer.produce("t", b"x" * 1000)
+        assert producer.flush(60) == 0
+    assert metric(port, 'kafka_network_requestmetrics_errors_total{request="Produce",error="MESSAGE_TOO_LARGE"}') == 3
+    node.stop()
+    only(node, message="Request failed", error="MESSAGE_TOO_LARGE", api="Produce", topics="t", client_id="greedy")

@@ -1,0 +1,187 @@
+//! Limits how many similar lines reach the log, so that neither a client nor thousands of partitions can fill it.
+//!
+//! Lines are similar if the same statement logs them. Each cause, such as a client, may have a few of them in a window.
+//! The rest becomes one summary at the end of the window. While a flood lasts, there are only summaries.
+
+use crate::log_format::Line;
+use ottla_text::json::Json;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+const WINDOW: Duration = Duration::from_secs(10);
+/// All causes together may have this many times the lines of one.
+const MAX_BUSY_CAUSES: usize = 2;
+/// A summary names the subjects of its lines up to this length.
+const MAX_SUBJECT_BYTES: usize = 2_000;
+
+/// A statement that logs.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Statement {
+    pub id: usize,
+    /// How many of its lines one cause may have in a window.
+    pub max_lines: usize,
+}
+
+/// The lines of the current window.
+pub(crate) struct LogLimit {
+    /// `None` while there is nothing to count.
+    window_end: Option<Instant>,
+    statements: BTreeMap<Statement, Counts>,
+}
+
+#[derive(Default)]
+struct Counts {
+    /// Its summary has the lines of causes that came after the limit for all was reached.
+    all: Count,
+    by_cause: BTreeMap<u64, Count>,
+}
+
+#[derive(Default)]
+struct Count {
+    written: usize,
+    left_out: usize,
+    last_left_out: Option<Line>,
+    /// The first field of each line that was left out.
+    subjects: Vec<String>,
+    subject_bytes: usize,
+}
+
+impl LogLimit {
+    pub const fn new() -> LogLimit {
+        LogLimit {
+            window_end: None,
+            statements: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the line if it is to be written now.
+    pub fn admit(&mut self, now: Instant, statement: Statement, cause: u64, line: Line) -> Option<Line> {
+        self.window_end.get_or_insert(now + WINDOW);
+        let Counts { all, by_cause } = self.statements.entry(statement).or_default();
+        let has_room = all.written < MAX_BUSY_CAUSES * statement.max_lines;
+        if !has_room && !by_cause.contains_key(&cause) {
+            all.leave_out(line);
+            return None;
+        }
+        let own = by_cause.entry(cause).or_default();
+        if !has_room || own.written >= statement.max_lines {
+            own.leave_out(line);
+            return None;
+        }
+        own.written += 1;
+        all.written += 1;
+        Some(line)
+    }
+
+    pub fn window_end(&self) -> Option<Instant> {
+        self.window_end
+    }
+
+    /// Begins the next window, and returns the summaries of this one.
+    pub fn end_window(&mut self, now: Instant) -> Vec<Line> {
+        let mut summaries = Vec::new();
+        self.statements.retain(|statement, Counts { all, by_cause }| {
+            by_cause.retain(|_, own| {
+                summaries.extend(own.summarize(statement.max_lines));
+                own.written > 0
+            });
+            summaries.extend(all.summarize(MAX_BUSY_CAUSES * statement.max_lines));
+            all.written += by_cause.values().map(|own| own.written).sum::<usize>();
+            all.written > 0
+        });
+        self.window_end = (!self.statements.is_empty()).then_some(now + WINDOW);
+        summaries
+    }
+}
+
+impl Count {
+    fn leave_out(&mut self, line: Line) {
+        if let Some((_, Json::Text(subject) | Json::Number(subject))) = line.fields.first()
+            && self.subject_bytes < MAX_SUBJECT_BYTES
+            && !self.subjects.contains(subject)
+        {
+            self.subject_bytes += subject.len() + 1;
+            self.subjects.push(subject.clone());
+        }
+        self.left_out += 1;
+        self.last_left_out = Some(line);
+    }
+
+    /// What was left out counts as written in the next window.
+    fn summarize(&mut self, max_lines: usize) -> Option<Line> {
+        let ended = std::mem::take(self);
+        self.written = ended.left_out.min(max_lines);
+        let mut line = ended.last_left_out?;
+        if ended.left_out > 1 {
+            line.message = format!(
+                "{} similar lines, of which this is the last: {}",
+                ended.left_out, line.message
+            );
+            line.fields.push(("similar_lines", Json::number(ended.left_out)));
+        }
+        if ended.subjects.len() > 1 {
+            let rest = if ended.subject_bytes < MAX_SUBJECT_BYTES {
+                ""
+            } else {
+                ",..."
+            };
+            line.fields.push(("about", Json::Text(ended.subjects.join(",") + rest)));
+        }
+        Some(line)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tracing::Level;
+
+    const STATEMENT: Statement = Statement { id: 1, max_lines: 2 };
+
+    /// Logs one line for each cause and topic, and returns all lines of the window without their time.
+    fn window(limit: &mut LogLimit, lines: &[(u64, &str)]) -> Vec<String> {
+        let now = Instant::now();
+        let mut written = Vec::new();
+        for (cause, topic) in lines {
+            let mut line = Line::new(Level::INFO, "t", "Gone");
+            line.fields.push(("topic", Json::text(*topic)));
+            written.extend(limit.admit(now, STATEMENT, *cause, line));
+        }
+        written.extend(limit.end_window(now));
+        let text = |line: &Line| line.format().split_once(" t: ").unwrap().1.to_owned();
+        written.iter().map(text).collect()
+    }
+
+    #[test]
+    fn a_flood_becomes_summaries_until_it_ends_and_hides_no_other_cause() {
+        let mut limit = LogLimit::new();
+        let flood = [(1, "a"), (1, "b"), (1, "c"), (1, "d"), (2, "other")];
+        assert_eq!(
+            window(&mut limit, &flood),
+            [
+                "Gone topic=a",
+                "Gone topic=b",
+                "Gone topic=other",
+                "2 similar lines, of which this is the last: Gone topic=d similar_lines=2 about=c,d"
+            ]
+        );
+        assert_eq!(
+            window(&mut limit, &flood),
+            [
+                "Gone topic=other",
+                "4 similar lines, of which this is the last: Gone topic=d similar_lines=4 about=a,b,c,d"
+            ]
+        );
+        assert!(window(&mut limit, &[]).is_empty());
+        assert_eq!(limit.window_end(), None);
+        assert_eq!(window(&mut limit, &flood).len(), 4);
+    }
+
+    #[test]
+    fn many_causes_share_one_limit() {
+        let mut limit = LogLimit::new();
+        let flood = Vec::from_iter((0..10_000).map(|cause| (cause, "a")));
+        assert_eq!(window(&mut limit, &flood).len(), 4 + 1);
+        assert_eq!(window(&mut limit, &flood).len(), 1);
+    }
+}
