@@ -13,7 +13,6 @@ The pytest fixture `ottla` is such a broker, shared by the whole test run. `empt
 from __future__ import annotations
 
 import atexit
-import contextlib
 import os
 import pathlib
 import re
@@ -66,8 +65,9 @@ class Broker(Controls):
             command.append("--schema-registry=127.0.0.1:0")
         self.schema_registry_url: str | None = None
         self._log = _log.Log()
+        env = {**os.environ, "RUST_LOG": f"{_log.LEVELS},{os.environ.get('RUST_LOG', '')}"}
         self._process = subprocess.Popen(
-            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._log.file, text=True
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._log.file, env=env, text=True
         )
         # A forked child process would keep the broker's input open for as long as it lives.
         os.register_at_fork(after_in_child=cast(IO[str], self._process.stdin).close)
@@ -90,18 +90,18 @@ class Broker(Controls):
                 self.schema_registry_url = found[1]
             elif ready := _READY.match(line):
                 break
-        log = self._log.read(0, self._log.size())
+        log = self._log.warnings()
         if not ready:
             raise RuntimeError(log or "ottla did not start")
         # The broker only warns, as Kafka does. But a test with a mistyped option would prove nothing.
         if unknown := _UNKNOWN_KEYS.search(log):
             raise TypeError(f"Unknown options or broker settings: {unknown[1]}")
         self.bootstrap_servers = ready[1]
-        self._log.watch(self.bootstrap_servers)
+        self._log.watch(self.bootstrap_servers, self.controls_url)
 
     def warnings(self) -> str:
         """Returns the last warnings and errors that the running broker has logged."""
-        return self._log.tail(0, self._log.size())
+        return self._log.warnings()
 
     def stop(self) -> None:
         """Stops the broker, and returns when its process has ended. Its data is gone then."""
@@ -110,8 +110,9 @@ class Broker(Controls):
             _chaos.report(self._end())
 
     def _end(self):
-        self._process.stdin.close()
-        with contextlib.closing(self._log), self._process:
+        with self._log.file, self._process:
+            self._log.unwatch()
+            self._process.stdin.close()
             return self._process.stdout.read()
 
     def __enter__(self) -> Broker:

@@ -10,6 +10,8 @@ import time
 import urllib.parse
 from typing import Any
 
+from ottla import _log
+
 Json = dict[str, Any]
 
 DEFAULT_TIMEOUT = datetime.timedelta(seconds=30)
@@ -219,6 +221,10 @@ class Controls:
 
     def call(self, method: str, path: str, /, **fields: Any) -> Json:
         """Makes any call of the API. The fields are the body of a POST, and otherwise the query."""
+        with _log.around_call(self.controls_url, method, path):
+            return self._send(method, path, fields)
+
+    def _send(self, method, path, fields):
         fields = {name: value for name, value in fields.items() if value is not None}
         url = urllib.parse.urlsplit(self.controls_url + path)
         target, body = url.path, None

@@ -1,4 +1,4 @@
-"""The pytest plugin: fixtures, warnings in the report of a failure, and the option --ottla-chaos."""
+"""The pytest plugin: fixtures, the broker's part in the report of a failure, and the option --ottla-chaos."""
 
 import os
 import time
@@ -54,9 +54,12 @@ def pytest_runtest_setup():
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport():
+def pytest_runtest_makereport(item):
     report = (yield).get_result()
     if report.failed:
+        # pytest-timeout does this a moment later. A timeout in this hook would end the whole run.
+        if controls._test_deadline is not None:
+            item.config.hook.pytest_timeout_cancel_timer(item=item)
         report.sections.extend(_log.sections())
 
 
