@@ -70,7 +70,9 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
             // The log goes to a file, because a pipe that is not read would fill up.
             Path log = Files.createTempFile("ottla-", ".log");
             try {
-                OttlaBroker broker = awaitStart(new ProcessBuilder(command).redirectError(log.toFile()).start(), log);
+                ProcessBuilder builder = new ProcessBuilder(command).redirectError(log.toFile());
+                builder.environment().merge("RUST_LOG", Log.LEVELS, (given, levels) -> levels + "," + given);
+                OttlaBroker broker = awaitStart(builder.start(), new Log(log));
                 options.chaosSeed().ifPresent(seed -> broker.chaos = new Chaos(broker, seed));
                 return broker;
             } finally {
@@ -81,7 +83,7 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
         }
     }
 
-    private static OttlaBroker awaitStart(Process process, Path log) throws IOException {
+    private static OttlaBroker awaitStart(Process process, Log log) throws IOException {
         BufferedReader output = new BufferedReader(new InputStreamReader(process.getInputStream(), UTF_8));
         String controlsUrl = null;
         String schemaRegistryUrl = null;
@@ -96,17 +98,20 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
             } else if (ready.find()) {
                 refuseUnknownKeys(process, log);
                 String address = ready.group(1);
-                return new OttlaBroker(process, Log.open(log, address), controlsUrl, address, schemaRegistryUrl);
+                log.watch(address, controlsUrl);
+                return new OttlaBroker(process, log, controlsUrl, address, schemaRegistryUrl);
             }
         }
         stop(process);
-        throw new IllegalStateException("Ottla did not start: " + new String(Files.readAllBytes(log), UTF_8).trim());
+        log.close();
+        throw new IllegalStateException("Ottla did not start: " + log.warnings());
     }
 
     /** The broker only warns, as Kafka does. But a test with a mistyped setting would prove nothing. */
-    private static void refuseUnknownKeys(Process process, Path log) throws IOException {
-        Matcher unknown = UNKNOWN_KEYS.matcher(new String(Files.readAllBytes(log), UTF_8));
+    private static void refuseUnknownKeys(Process process, Log log) {
+        Matcher unknown = UNKNOWN_KEYS.matcher(log.warnings());
         if (unknown.find()) {
+            log.close();
             stop(process);
             throw new IllegalArgumentException("Unknown broker settings: " + unknown.group(1));
         }
@@ -131,7 +136,7 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
 
     /** Returns the last warnings and errors that the broker has logged. */
     public String warnings() {
-        return log.tail(0);
+        return log.warnings();
     }
 
     boolean hasSchemaRegistry() {
@@ -151,8 +156,8 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
                 chaos.report();
             }
         } finally {
-            stop(process);
             log.close();
+            stop(process);
         }
     }
 

@@ -210,6 +210,10 @@ public class OttlaControls {
 
     /** Makes any call of the API. The fields are the body of a POST, and otherwise the query. */
     public Reply call(String method, String path, Map<String, ?> fields) {
+        return Log.aroundCall(url, method, path, () -> exchange(method, path, fields));
+    }
+
+    private Reply exchange(String method, String path, Map<String, ?> fields) {
         boolean hasBody = method.equals("POST");
         StringJoiner query = new StringJoiner("&", "?", "").setEmptyValue("");
         if (!hasBody) {

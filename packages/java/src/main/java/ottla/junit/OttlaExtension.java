@@ -14,7 +14,7 @@ import org.junit.jupiter.api.extension.ParameterResolver;
  *
  * <p>Use {@code @ExtendWith(OttlaExtension.class)} for the default options, and {@code @RegisterExtension} for others. All tests with equal
  * options share one broker until the JVM ends. The rules that a test adds are removed after it. A failure
- * gets the broker's warnings as a suppressed exception.
+ * gets the broker's warnings and events, and the errors of its clients, as a suppressed exception.
  */
 public final class OttlaExtension implements ParameterResolver, BeforeEachCallback, AfterEachCallback {
     /** The running brokers by their command line, and by their cleanup, so that it never takes the data of other tests. */

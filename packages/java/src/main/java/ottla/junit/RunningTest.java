@@ -2,9 +2,9 @@ package ottla.junit;
 
 import static java.util.concurrent.TimeUnit.SECONDS;
 
-import java.util.Map;
 import java.util.Optional;
 import java.util.Queue;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
@@ -18,8 +18,9 @@ final class RunningTest {
     final Queue<Rule> rules = new ConcurrentLinkedQueue<>();
     /** Each wait completes with its state if it was interrupted, and otherwise with an empty text. */
     final Queue<CompletableFuture<String>> waits = new ConcurrentLinkedQueue<>();
+    /** The logs of all brokers that have run during the test. */
+    final Set<Log> logs = ConcurrentHashMap.newKeySet();
     private final Queue<OttlaBroker> cleared = new ConcurrentLinkedQueue<>();
-    private final Map<Log, Long> logPositions = new ConcurrentHashMap<>();
     private final Thread thread = Thread.currentThread();
 
     /** Carries text into the stack trace of a failure, which build tools and IDEs show. */
@@ -38,13 +39,9 @@ final class RunningTest {
     /** Begins a test, unless another extension has done so on this thread. */
     static RunningTest begin() {
         RunningTest test = current().filter(known -> known.thread == Thread.currentThread()).orElseGet(RunningTest::new);
-        Log.OPEN.forEach(log -> test.watch(log, log.update()));
+        Log.OPEN.forEach(log -> log.beginTest(test));
         CURRENT.set(test);
         return test;
-    }
-
-    void watch(Log log, long position) {
-        logPositions.putIfAbsent(log, position);
     }
 
     void clearBeforeAndAfter(OttlaBroker broker) {
@@ -62,6 +59,7 @@ final class RunningTest {
         if (failure != null) {
             test.explain(failure);
         }
+        test.logs.forEach(log -> log.endTest(test));
         // This comes first, since removing a rule would let a held request carry records into the next test.
         test.cleared.stream().filter(broker -> !broker.hasStopped()).forEach(OttlaBroker::clear);
         test.rules.forEach(Rule::remove);
@@ -71,7 +69,7 @@ final class RunningTest {
         StringBuilder text = new StringBuilder();
         // After a timeout, JUnit does not wait for a test that runs in a separate thread.
         waits.forEach(wait -> text.append(wait.completeOnTimeout("", SECONDS_FOR_A_WAIT_TO_REPORT, SECONDS).join()));
-        logPositions.forEach((log, position) -> text.append(log.report(position)));
+        logs.forEach(log -> text.append(log.report(this)));
         if (text.length() > 0) {
             failure.addSuppressed(new Report(text.toString()));
         }
