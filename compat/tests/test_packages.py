@@ -63,6 +63,16 @@ def test_jar_passes_its_tests_and_recipes(packages):
     assert re.search(r"Tests run: [1-9]\d*, Failures: 0, Errors: 0, Skipped: 0\n", output)
 
 
+@pytest.mark.parametrize("file", ["python/ottla/_log.py", "npm/log.js", "java/src/main/java/ottla/junit/Excerpt.java"])
+def test_reports_leave_out_the_same_routine_errors_as_the_log(file):
+    def names(path, pattern):
+        listed = re.search(r"(?s)ROUTINE_ERRORS\b[^=]*=(.*?)\n\n", path.read_text())[1]
+        return {name.replace("_", "").upper() for name in re.findall(pattern, listed)}
+
+    of_broker = names(ROOT / "crates/node/src/session/request_log.rs", r"ErrorCode::(\w+)")
+    assert of_broker and names(SOURCES / file, r"[A-Z]+_[A-Z_]+") == of_broker
+
+
 @pytest.mark.needs("curl", "kcat")
 def test_curl_recipe_duplicates_a_record():
     flags = RECIPES["start.sh"].removeprefix("ottla").replace("9092", "$port").replace("9099", "$second_port")
@@ -123,9 +133,11 @@ def test_npm_package_works_with_jest_and_typescript(packages):
 
 @pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
 @pytest.mark.parametrize("version", [29, 30])
-def test_jest_shows_the_warnings_of_a_failed_test_and_the_state_of_its_wait(packages, version):
+def test_jest_shows_what_happened_during_a_failed_test_and_the_state_of_its_wait(packages, version):
     install_npm(packages, f"jest@{version}")
     config = {"testRegex": "failures.js", "globals": {"ottla": {"broker.heartbeat.interval.ms": 5000}}}
+    mistake = "CreatePartitions: UNKNOWN_TOPIC_OR_PARTITION topics=missing client_id=shop"
+    injected = "Produce: NOT_LEADER_OR_FOLLOWER (injected) topics=mine client_id=shop"
     for preset in {}, {"preset": "ottla"}:
         command = "node_modules/.bin/jest --json --rootDir tests/jest --config"
         result = run(command, [json.dumps(config | preset)], check=False, timeout=120)
@@ -133,7 +145,11 @@ def test_jest_shows_the_warnings_of_a_failed_test_and_the_state_of_its_wait(pack
         failed = {test["title"]: "".join(test["failureMessages"]) for test in tests if test["status"] != "passed"}
         assert list(failed) == ["shared", "own", "default timeout", "own timeout"]
         assert re.search("(?s)from its start.*heartbeat.interval.ms.*during this test.*800000000", failed["shared"])
-        assert "800000000" in result.stderr and "700000000" not in result.stderr
+        assert "800000000" in result.stderr
+        assert not re.search("700000000|earlier-|Controller elected|Request failed|shutting down", result.stderr)
+        assert re.findall(r"Topic created topic=(\S+)", failed["shared"]) == ["mine"]
+        assert re.findall(r"(?m)^\d+ x .*", failed["shared"]) == [f"2 x {mistake}", f"1 x {injected}"]
+        assert 0 < failed["own"].count("Topic created") <= 50 and f"1 x {mistake}" in failed["own"]
         assert re.findall(r"request of (\d+)", failed["own"]) == [str(900_000_000 + n) for n in range(10, 30)]
         assert "biling" in failed["default timeout"] and "shiping" in failed["own timeout"]
         assert ("Exceeded timeout" in result.stderr) == (version == 29)

@@ -2,6 +2,7 @@
 'use strict'
 const http = require('node:http')
 const path = require('node:path')
+const { aroundCall } = require('./log.js')
 
 const DEFAULT_TIMEOUT_MS = 30_000
 // The rules of this process that were not removed yet. jest-each.js removes those that a test leaves behind.
@@ -158,7 +159,11 @@ class Controls {
   async deleteSnapshot(name) { await this.call('DELETE', snapshotPath(name)) }
   chaos() { return this.call('GET', '/chaos') }
 
-  async call(method, target, fields = {}) {
+  call(method, target, fields = {}) {
+    return aroundCall(this.controlsUrl, method, target, () => this.#call(method, target, fields))
+  }
+
+  async #call(method, target, fields) {
     const given = renameKeys(fields, key => key.replace(/[A-Z]/g, letter => `_${letter.toLowerCase()}`))
     const query = Object.entries(given).map(pair => pair.map(encodeURIComponent).join('=')).join('&')
     const url = this.controlsUrl + target + (method !== 'POST' && query ? `?${query}` : '')

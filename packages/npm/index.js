@@ -11,7 +11,7 @@ const { spawn } = require('node:child_process')
 const { randomInt } = require('node:crypto')
 const path = require('node:path')
 const { Controls, OttlaError, Rule, WaitTimeout, fieldsOf } = require('./controls.js')
-const { Log } = require('./log.js')
+const { LEVELS, Log } = require('./log.js')
 require('./jest-failures.js')
 
 const program = path.join(__dirname, 'bin', `ottla-${process.arch}`)
@@ -40,7 +40,7 @@ class Broker extends Controls {
   }
 
   warnings() {
-    return this.#child.log.finalTail ?? this.#child.log.tail()
+    return this.#child.log.warnings()
   }
 
   /** For jest-setup.js. */
@@ -59,7 +59,8 @@ class Child {
   log = new Log()
 
   constructor(args) {
-    this.process = spawn(program, args, { stdio: ['pipe', 'pipe', this.log.descriptor] })
+    const env = { ...process.env, RUST_LOG: `${LEVELS},${process.env.RUST_LOG ?? ''}` }
+    this.process = spawn(program, args, { env, stdio: ['pipe', 'pipe', this.log.descriptor] })
     this.ended = new Promise(resolve => this.process.once('close', resolve)).finally(() => this.log.close())
     /** Resolves to the bootstrap servers, or to undefined if the process ends first. */
     this.ready = new Promise((resolve, reject) => {
@@ -78,8 +79,9 @@ class Child {
     for (const part of [this.process, this.process.stdin, this.process.stdout]) part[keep ? 'ref' : 'unref']()
   }
 
-  stop() {
+  async stop() {
     this.keepParentAlive(true)
+    await this.log.closeBeforeStop()
     this.process.stdin.end()
     return this.ended
   }
@@ -91,16 +93,17 @@ async function start(options) {
   const args = [...commandLine(others), ...(seed === undefined ? [] : [`--chaos=${seed}`])]
   const child = new Child(args)
   const bootstrapServers = await child.ready
-  if (!bootstrapServers) throw new Error(child.log.finalTail || 'ottla did not start')
+  if (!bootstrapServers) throw new Error(child.log.warnings() || 'ottla did not start')
   // The broker only warns, as Kafka does. But a test with a mistyped option would prove nothing.
-  const unknown = /unknown configuration keys are ignored: (.*)/.exec(child.log.read())
+  const unknown = /unknown configuration keys are ignored: (.*)/.exec(child.log.warnings())
   if (unknown) {
     await child.stop()
     throw new TypeError(`Unknown options or broker settings: ${unknown[1]}`)
   }
-  child.log.watch(bootstrapServers)
+  const broker = new Broker(child, bootstrapServers, seed)
+  child.log.watch(bootstrapServers, broker.controlsUrl)
   child.keepParentAlive(false)
-  return new Broker(child, bootstrapServers, seed)
+  return broker
 }
 
 function commandLine({ topics = [], brokers = 1, fixture, fixturesDir = '.', schemaRegistry, ...settings }) {

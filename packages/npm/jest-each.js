@@ -1,8 +1,8 @@
-// For Jest's `setupFilesAfterEnv`: shows the warnings of the preset's broker, and removes the rules that a test leaves
+// For Jest's `setupFilesAfterEnv`: adds the preset's broker to reports, and removes the rules that a test leaves
 // behind. Those of `beforeAll` stay until the end of the file, and those of other workers are not touched.
 'use strict'
 const { Controls, clearedUrls, liveRules } = require('./controls.js')
-const { Log, markLogs } = require('./log.js')
+const { HOOK_TIMEOUT_MS, Log, beginTest } = require('./log.js')
 require('./jest-failures.js')
 
 let log
@@ -10,8 +10,8 @@ let before = new Set()
 
 beforeAll(() => {
   if (process.env.OTTLA_JEST_LOG) log = Log.attach(process.env.OTTLA_JEST_LOG)
-  markLogs()
-})
+  return beginTest()
+}, HOOK_TIMEOUT_MS)
 
 beforeEach(() => {
   before = new Set(liveRules)

@@ -4,24 +4,31 @@
 // global symbols: the event handlers since Jest 30, and before that only the state.
 'use strict'
 const { WaitTimeout, waits } = require('./controls.js')
-const { markLogs, sectionsOfLogs } = require('./log.js')
+const { HOOK_TIMEOUT_MS, beginTest, collectLogs, enableReports, sectionsOfLogs } = require('./log.js')
 
 const handlers = globalThis[Symbol.for('EVENT_HANDLERS')]
 const state = globalThis[Object.getOwnPropertySymbols(globalThis).find(key => key.description === 'JEST_STATE_SYMBOL')]
 
+let isNewTest = false
+
+if (state) enableReports()
 if (state && handlers) {
   // This comes first, because a later handler sends the result to the reporters.
   handlers.unshift(onEvent)
+  handlers.push(afterEvent)
 } else if (state && !state.hasStarted && globalThis.afterEach) {
-  beforeEach(markLogs)
-  afterEach(() => explain(state.currentlyRunningTest))
+  beforeEach(beginTest, HOOK_TIMEOUT_MS)
+  afterEach(async () => {
+    if (state.currentlyRunningTest?.errors.length) await collectLogs()
+    await explain(state.currentlyRunningTest)
+  }, HOOK_TIMEOUT_MS)
 }
 
 function onEvent({ name, test, hook }, { testTimeout }) {
   switch (name) {
     case 'test_start':
-      // A test that has errors already shows the warnings of the `beforeAll` that has failed.
-      if (!test.concurrent && !test.errors.length) markLogs()
+      // A test that has errors already shows what happened in the `beforeAll` that has failed.
+      isNewTest = !test.concurrent && !test.errors.length
       break
     case 'hook_start':
       return waits.limit(hook.timeout || testTimeout)
@@ -30,10 +37,22 @@ function onEvent({ name, test, hook }, { testTimeout }) {
       return waits.limit(test.concurrent ? Infinity : test.timeout || testTimeout)
     case 'hook_success':
     case 'hook_failure':
-      return waits.limit(Infinity)
+      waits.limit(Infinity)
+      return name === 'hook_failure' || test?.errors.length ? collectLogs() : undefined
+    case 'test_fn_success':
+    case 'test_fn_failure':
+      return name === 'test_fn_failure' || test.errors.length ? collectLogs() : undefined
     case 'test_done':
       return explain(test)
   }
+}
+
+// Between hooks and tests, Jest refuses `require`, so a running consumer of KafkaJS would crash while we wait for the
+// journal. So we ask only after Jest has entered a hook or a test, and before it leaves one.
+function afterEvent({ name, hook }) {
+  if (!isNewTest || !(name === 'test_fn_start' || (name === 'hook_start' && hook.type === 'beforeEach'))) return
+  isNewTest = false
+  return beginTest()
 }
 
 async function explain(test) {

@@ -3,6 +3,7 @@
 const { once } = require('node:events')
 const fs = require('node:fs')
 const net = require('node:net')
+const { Kafka, logLevel } = require('kafkajs')
 const { attach, start, WaitTimeout } = require('ottla')
 
 let broker
@@ -20,16 +21,43 @@ async function causeWarning(broker, size) {
   while (!broker.warnings().includes(size)) await new Promise(setImmediate)
 }
 
-test('passes', () => causeWarning(broker, 700_000_000))
+function client(broker, retry) {
+  return new Kafka({ brokers: [broker.bootstrapServers], clientId: 'shop', retry, logLevel: logLevel.NOTHING })
+}
+
+async function createTopicsAndMakeAMistake(broker, names) {
+  const admin = client(broker, { retries: 0 }).admin()
+  await admin.createTopics({ topics: names.map(topic => ({ topic })) })
+  await expect(admin.createPartitions({ topicPartitions: [{ topic: 'missing', count: 2 }] })).rejects.toThrow()
+  await admin.disconnect()
+}
+
+const numbered = (name, length) => Array.from({ length }, (_, number) => `${name}-${number}`)
+
+test('passes', async () => {
+  await causeWarning(broker, 700_000_000)
+  // These are more than the broker logs one by one.
+  await createTopicsAndMakeAMistake(broker, numbered('earlier', 110))
+}, 60_000)
 
 test('shared', async () => {
   await causeWarning(broker, 800_000_000)
+  await createTopicsAndMakeAMistake(broker, ['mine'])
+  await broker.clear()
+  await createTopicsAndMakeAMistake(broker, ['mine'])
+  await broker.error('NOT_LEADER_OR_FOLLOWER', { api: 'Produce', times: 1 })
+  const producer = client(broker).producer()
+  await producer.connect()
+  await producer.send({ topic: 'mine', messages: [{ value: 'one' }] })
+  await producer.disconnect()
+  await broker.reset()
   throw new Error('on purpose')
-})
+}, 60_000)
 
 test('own', async () => {
-  const own = await start()
+  const own = await start({ 'ottla.log.level': 'net=DEBUG' })
   for (let number = 0; number < 30; number++) await causeWarning(own, 900_000_000 + number)
+  await createTopicsAndMakeAMistake(own, numbered('own', 60))
   await own.stop()
   throw new Error('on purpose')
 }, 60_000)
