@@ -19,7 +19,7 @@ from support.cargo import build_with_all_features
 from support.outputs import rows
 
 SUITE = COMPAT / "kafka-tests"
-OPTION = re.compile("alone|flaky=.+|gssapi|no-http|tls|-.+")
+OPTION = re.compile("alone|flaky=.+|gssapi|log-errors|no-http|tls|-.+")
 CLASSES = {
     name: list(itertools.takewhile(OPTION.fullmatch, rest))
     for name, *rest in rows((SUITE / "tests.txt").read_text())
@@ -58,6 +58,7 @@ def failed_methods(name, filters, class_path, directory):
     options = CLASSES[name]
     env = {"OTTLA": build_with_all_features() if "gssapi" in options else ottla()}
     env |= {variable: 1 for option, variable in [("alone", "ALONE"), ("no-http", "NO_HTTP")] if option in options}
+    env |= {"RUST_LOG": "org.apache.kafka=ERROR"} if "log-errors" in options else {}
     # Generating TLS keys takes five times as long without the optimizing compiler.
     compiler = "" if "tls" in options else "-XX:TieredStopAtLevel=1"
     java = [jdk("java"), "-cp", class_path, f"-Dlog4j2.configurationFile={SUITE}/resources/log4j2.properties"]
