@@ -51,19 +51,33 @@ pub async fn handle(
                 entity_name: name.clone(),
             })
             .collect(),
-        values: values
-            .iter()
-            .map(|(key, value)| ValueData {
-                key: key.clone(),
-                value: *value,
-            })
-            .collect(),
+        values: in_kafkas_order(values.iter().map(|(key, value)| ValueData {
+            key: key.clone(),
+            value: *value,
+        })),
     });
     let entries = Some(entries.collect());
     DescribeClientQuotasResponse {
         entries,
         ..DescribeClientQuotasResponse::default()
     }
+}
+
+/// Kafka lists the values in the order of a Java hash map, which has 4 buckets for up to three, and otherwise 8.
+/// In the small one, the last two keys share a bucket. Their order here is Kafka's if one request has set both.
+fn in_kafkas_order(values: impl Iterator<Item = ValueData>) -> Vec<ValueData> {
+    let mut order = [
+        "consumer_byte_rate",
+        "controller_mutation_rate",
+        "request_percentage",
+        "producer_byte_rate",
+    ];
+    let mut values = Vec::from_iter(values);
+    if values.len() == order.len() {
+        order.rotate_right(1);
+    }
+    values.sort_by_key(|value| order.iter().position(|key| *key == value.key));
+    values
 }
 
 /// How a filter matches one part of a quota entity.
