@@ -94,6 +94,8 @@ pub struct BrokerConfig {
     pub log_dir_reserved_bytes: Option<u64>,
     /// `ottla.metrics.max.partition.series`.
     pub max_partition_series: usize,
+    /// `ottla.metrics.kafka.exporter.enable`.
+    pub has_exporter_metrics: bool,
     /// Empty until the first key is loaded.
     pub key_cache: Arc<OnceLock<Box<dyn KeyCache>>>,
     /// Problems that do not prevent the start. They are logged once.
@@ -174,6 +176,7 @@ impl BrokerConfig {
             verify_interval_ms: values.long("ottla.log.verify.interval.ms").unsigned_abs(),
             log_dir_reserved_bytes: values.optional_long(RESERVED_BYTES).map(i64::unsigned_abs),
             max_partition_series: values.int("ottla.metrics.max.partition.series").unsigned_abs() as usize,
+            has_exporter_metrics: values.boolean("ottla.metrics.kafka.exporter.enable"),
             warnings: Vec::new(),
             key_cache: Arc::default(),
             implicit,

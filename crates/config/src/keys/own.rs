@@ -37,6 +37,8 @@ keys! { OWN:
         "How fast a broker reads its replicated logs to find damage; 0 means not at all.";
     "ottla.log.verify.interval.ms" Long = "604800000", AtLeast(0), Low, ReadOnly,
         "Time from the beginning of one verification of the logs to the next; 0 means only after a start.";
+    "ottla.metrics.kafka.exporter.enable" Boolean = "true", Any, Low, ClusterWide,
+        "Whether /metrics has the series that kafka_exporter also serves, such as kafka_consumergroup_lag.";
     "ottla.metrics.max.partition.series" Int = "100000", AtLeast(0), Low, ClusterWide,
         "How many series with the label partition one metric may have.";
     "ottla.telemetry.otlp.endpoint" String = null, Any, Low, ReadOnly,

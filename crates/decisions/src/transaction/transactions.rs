@@ -10,7 +10,7 @@ use crate::transaction::state::TransactionStatus;
 use crate::transaction::transaction::Transaction;
 use crate::transaction::{Command, Marker, Reply};
 use compact_str::CompactString;
-use ottla_types::{ErrorCode, ProducerEpoch, ProducerId};
+use ottla_types::{ErrorCode, ProducerEpoch, ProducerId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Timers of the transaction coordinator.
@@ -68,6 +68,12 @@ impl Transactions {
             skips_endings: true,
             ..Transactions::default()
         }
+    }
+
+    /// The transactional id, producer id and start time of each transaction that is not complete. This visits all ids.
+    pub fn under_way(&self) -> impl Iterator<Item = (&CompactString, ProducerId, Timestamp)> {
+        let open = self.known.iter().filter(|(_, transaction)| transaction.is_under_way());
+        open.map(|(id, transaction)| (id, transaction.producer.id, transaction.started))
     }
 
     /// The transactional id that has this producer id now, and its state.

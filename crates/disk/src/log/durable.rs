@@ -7,6 +7,7 @@ use crate::log::start;
 use crate::storage::segment::Segment;
 use crate::storage::{folder, limits, producer_snapshot, replace};
 use ottla_records::validate::Rejection;
+use ottla_system::Instant;
 use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{Offset, Timestamp};
 use std::io;
@@ -97,7 +98,11 @@ impl Log {
             writer.flushing_to = up_to;
             drop(writer);
             let segments = self.segments();
+            let began = Instant::now();
             let flushed = self.flush_segments(&segments, (from, up_to), folder_changed);
+            if let Some(activity) = self.disk_activity() {
+                activity.flush_times.add(began.elapsed());
+            }
             let flushed = flushed.map_err(limits::final_if_full);
             // A file that could not be opened has lost nothing.
             if let Err(error) = &flushed

@@ -222,6 +222,8 @@ pub struct ActiveProducer {
     /// Offset of its last batch; -1 if unknown.
     pub last_offset: Offset,
     pub last_timestamp: Timestamp,
+    /// Time of its last append by the broker's clock.
+    pub last_append: Timestamp,
     pub coordinator_epoch: i32,
     pub txn_first_offset: Option<Offset>,
 }
@@ -564,6 +566,13 @@ impl Log {
         self.writer().producers.ongoing().collect()
     }
 
+    /// The producer of the open transaction that holds back the last stable offset.
+    pub fn oldest_transaction(&self) -> Option<ActiveProducer> {
+        let writer = self.writer();
+        let (_, id) = writer.producers.ongoing().next()?;
+        writer.producers.get(id).map(|producer| active(id, producer))
+    }
+
     #[cfg(test)]
     pub(crate) fn has_ongoing_transaction(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
         self.writer().producers.has_ongoing_transaction(id, epoch)
@@ -748,6 +757,7 @@ fn active(id: ProducerId, producer: &Producer) -> ActiveProducer {
         last_sequence: producer.last_sequence(),
         last_offset: producer.last_offset(),
         last_timestamp: producer.last_timestamp,
+        last_append: producer.last_append,
         coordinator_epoch: producer.coordinator_epoch,
         txn_first_offset: producer.txn_first_offset,
     }

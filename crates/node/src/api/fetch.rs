@@ -238,6 +238,9 @@ async fn read_within_quotas(
     } else {
         (reading.await, 0)
     };
+    if !is_consumer {
+        brokers.replication.bytes_out.add(read.bytes as u64);
+    }
     if read.throttled > 0 {
         brokers.throttles.leader.copied(read.throttled as u64, brokers.now());
     }

@@ -109,8 +109,14 @@ impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> Cleaners<C> {
 
     /// Reserves the dirtiest log for a cleaner; `None` if no log needs compaction.
     async fn next(self: Arc<Self>, among: Arc<Cleanable>) -> Option<Dirty> {
-        let found = spawn_blocking(move || self.replica_manager.dirs.grab_dirtiest(&among, self.clock.now())).await;
-        found.unwrap_or_default()
+        let found = spawn_blocking(move || {
+            let found = self.replica_manager.dirs.grab_dirtiest(&among, self.clock.now());
+            let mut progress = self.replica_manager.brokers.cleaner.lock();
+            progress.looked = Some(Instant::now());
+            progress.dirty_ratio = found.as_ref().map_or(0.0, Dirty::ratio);
+            found
+        });
+        found.await.unwrap_or_default()
     }
 
     /// Compacts one log. This blocks the thread until it is done or the broker stops. Returns `false` after an error.
@@ -123,7 +129,9 @@ impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> Cleaners<C> {
             self.replica_manager.dirs.flush_markers(began);
         }
         let start = dirty.log().log_start();
+        let round = Instant::now();
         let cleaned = dirty.clean(&limits(&(self.config)()), self, began);
+        self.replica_manager.brokers.cleaner.lock().last_round = round.elapsed();
         match &cleaned {
             Ok(done) => info!(
                 "compacted {name} from {} to {}: {} keys, {} bytes read, {} written, in {} ms",

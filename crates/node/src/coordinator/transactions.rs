@@ -21,7 +21,8 @@ use ottla_records::compress::Compression;
 use ottla_types::clock::milliseconds;
 use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::topics::TRANSACTION_STATE;
-use ottla_types::{ErrorCode, LeaderEpoch, NodeId, PartitionId};
+use ottla_types::{ErrorCode, LeaderEpoch, NodeId, PartitionId, ProducerId, Timestamp};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -169,6 +170,21 @@ impl TransactionCoordinators {
             Reply::Partitions(errors) => errors,
             _ => Err(ErrorCode::UnknownServerError),
         }
+    }
+
+    /// The start time, transactional id and producer id of the `max` oldest transactions that are not complete.
+    pub fn oldest(&self, max: usize) -> BTreeSet<(Timestamp, CompactString, ProducerId)> {
+        let mut oldest = BTreeSet::new();
+        self.topic.coordinators.inspect_all(|_, transactions| {
+            // An abort that only fences a producer has no start time.
+            for (id, producer, started) in transactions.under_way().filter(|(_, _, started)| *started >= 0) {
+                oldest.insert((started, id.clone(), producer));
+                if oldest.len() > max {
+                    oldest.pop_last();
+                }
+            }
+        });
+        oldest
     }
 
     /// Passes all transactional ids that this broker coordinates and that match the filter to `show`, in parts.

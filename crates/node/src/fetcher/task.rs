@@ -181,6 +181,7 @@ impl Fetcher {
                 }
             }
         }
+        self.around.brokers.replication.bytes_in.add(bytes as u64);
         let apply = || answers.into_iter().filter_map(|answer| self.apply(answer)).collect();
         if bytes > MUCH { may_take_long(apply) } else { apply() }
     }

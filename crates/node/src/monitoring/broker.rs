@@ -67,13 +67,6 @@ pub fn write(node: &MonitoredNode, exposition: &mut Exposition) {
     let mut hosted: Vec<Hosted> = hosted.collect();
     hosted.sort_by(|a, b| (&a.partition.topic, a.partition.index).cmp(&(&b.partition.topic, b.partition.index)));
     write_totals(&hosted, exposition);
-    let mut stalled = exposition.family("ottla_log_dir_stalled", Gauge, "1 while the disk completes no writes.");
-    for dir in services.partitions.replica_manager.dirs.dirs() {
-        stalled.is(
-            &[("logDirectory", &dir.path().display())],
-            u64::from(dir.activity.is_stalled()),
-        );
-    }
     write_partitions(&hosted, exposition);
     write_traffic(&services.partitions.replica_manager.brokers.topics.all(), exposition);
     let mut acknowledged = exposition.family(
@@ -93,7 +86,6 @@ pub fn write(node: &MonitoredNode, exposition: &mut Exposition) {
         );
     }
     write_connections(&(node.connections)(), exposition);
-    write_space(&services.partitions.replica_manager, exposition);
     write_integrity(&services.partitions.replica_manager, exposition);
     write_scrub(&services.partitions.replica_manager, exposition);
     write_logins(&services.security.logins.by_listener(), exposition);
@@ -140,22 +132,6 @@ fn write_logins(logins: &BTreeMap<Arc<str>, Counts>, exposition: &mut Exposition
         "Connections that were closed because their SASL session expired.",
         &|counts| counts.expired,
     );
-}
-
-/// Uses the latest measurements, because a disk may hang.
-fn write_space(replica_manager: &ReplicaManager, exposition: &mut Exposition) {
-    let families = [
-        ("ottla_log_dir_full", "1 while the free space is down to the reserve."),
-        ("ottla_log_dir_free_bytes", "Free space, including the reserve."),
-        ("ottla_log_dir_reserved_bytes", "Space that producers cannot use."),
-    ];
-    for (index, (name, about)) in families.into_iter().enumerate() {
-        let mut family = exposition.family(name, Gauge, about);
-        for dir in replica_manager.dirs.dirs().iter().filter(|dir| dir.is_online()) {
-            let values = [dir.space.is_low().into(), dir.space.free().max(0), dir.space.reserve()];
-            family.is(&[("dir", &dir.path().display())], values[index]);
-        }
-    }
 }
 
 /// Only replicas that are not healthy have samples of their own.

@@ -5,6 +5,7 @@ use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::{Counter, Gauge};
 use ottla_decisions::metadata::Image;
 use ottla_decisions::raft::replica::RoleName;
+use ottla_types::clock::Uptime;
 use std::sync::atomic::Ordering;
 
 /// Writes the metrics of the controller and of the quorum. Every node calls this, also one that is only a broker.
@@ -28,6 +29,40 @@ pub fn write(node: &MonitoredNode, exposition: &mut Exposition) {
         );
     }
     write_quorum(node, &image, exposition);
+    write_metadata_lag(node, &image, exposition);
+}
+
+/// How old this node's metadata may be: the time since it last knew that it had all records, or for which it has been
+/// busy with the latest. Kafka reports the age of the last record instead, which needs a steady flow of them.
+fn write_metadata_lag(node: &MonitoredNode, image: &Image, exposition: &mut Exposition) {
+    let (metadata, quorum) = (&node.services.metadata, &node.services.controller.quorum);
+    let now = node.services.process.clock.uptime();
+    // A node without a leader has forgotten that time.
+    let current = quorum.status().current_as_of.map_or(0, |time| time.min(now).0);
+    let current = current.max(node.metadata_current_at.fetch_max(current, Ordering::Relaxed));
+    let unconfirmed = Uptime(current).until(now);
+    let lag_ms = unconfirmed.max(metadata.published.delay()).as_millis();
+    let mut write = |offset, lag| {
+        exposition.single(offset, Gauge, "The last metadata record that is applied.", image.offset);
+        exposition.single(
+            lag,
+            Gauge,
+            "Milliseconds since the metadata was last known to be current.",
+            lag_ms,
+        );
+    };
+    if metadata.config().roles.broker {
+        write(
+            "kafka_server_brokermetadatametrics_last_applied_record_offset",
+            "kafka_server_brokermetadatametrics_last_applied_record_lag_ms",
+        );
+    }
+    if quorum.is_controller() {
+        write(
+            "kafka_controller_kafkacontroller_lastappliedrecordoffset",
+            "kafka_controller_kafkacontroller_lastappliedrecordlagms",
+        );
+    }
 }
 
 /// Numbers of brokers, topics and partitions in the whole cluster.

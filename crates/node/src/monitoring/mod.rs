@@ -3,8 +3,8 @@
 //!
 //! Begin with `answer`, which maps paths to responses. `ottla_page::http` checks and limits the requests.
 //!
-//! - The metrics are collected for each request, from the state of this node, so they need no login: `broker`,
-//!   `clients`, `controller`, `groups`, `process`, `quotas`, `requests`, `tier` and `topics` write them through `exposition`.
+//! - The metrics are collected for each request, from the state of this node, so they need no login. Each module
+//!   writes those of its subject through `exposition`. Only for the lag of groups are other brokers asked.
 //! - The page (`ottla_page`) shows the whole cluster. It gets its data as an ordinary Kafka client with the viewer's
 //!   password, so it shows only what ACLs allow that user to see.
 
@@ -13,14 +13,18 @@ mod clients;
 mod controller;
 mod exposition;
 mod groups;
+mod high_watermarks;
+mod log_dirs;
 mod page_host;
 mod process;
 mod quotas;
 mod readiness;
+mod replication;
 mod requests;
 mod share_groups;
 mod tier;
 mod topics;
+mod transactions;
 
 pub use page_host::PageHost;
 
@@ -33,8 +37,9 @@ use ottla_system as system;
 use ottla_system::locks::Mutex;
 use ottla_system::{Instant, TcpListener};
 use ottla_tls::ListenerAccess;
+use ottla_types::Timestamp;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -54,6 +59,11 @@ pub struct MonitoredNode {
     worked: Mutex<(Instant, Duration)>,
     /// Earlier request times, to tell the recent ones.
     window: Mutex<requests::Window>,
+    leaders: high_watermarks::Connections,
+    /// When this node started. It is computed once, because alerts take each change for a restart.
+    started: Timestamp,
+    /// The latest uptime at which, as far as scrapes have seen, this node had all metadata.
+    metadata_current_at: AtomicI64,
 }
 
 impl MonitoredNode {
@@ -64,7 +74,11 @@ impl MonitoredNode {
         page: Page,
         is_open: Arc<AtomicBool>,
     ) -> MonitoredNode {
+        let clock = &services.process.clock;
         MonitoredNode {
+            started: clock.now() - clock.uptime().0,
+            metadata_current_at: AtomicI64::new(0),
+            leaders: Default::default(),
             services,
             connections,
             page: Arc::new(page),
@@ -135,13 +149,17 @@ async fn answer(node: Arc<MonitoredNode>, request: Request) -> Response {
     }
 }
 
-/// A broker is healthy while it serves clients and is not fenced.
+/// A broker is healthy while it serves clients, is not fenced, and all its disks work. With one failed disk of several
+/// it still serves, so this must not decide on restarts or on the members of a service.
 fn health(node: &MonitoredNode) -> Response {
     let image = node.services.metadata.image();
     let own = node.services.metadata.node_id;
     let is_fenced = || image.broker(own).is_none_or(|broker| broker.fenced);
+    let disks = log_dirs::faults(&node.services.partitions.replica_manager);
     if !node.is_open.load(Ordering::Relaxed) {
         Response::text(503, "this node is starting or stopping\n")
+    } else if !disks.is_empty() {
+        Response::text(503, disks)
     } else if node.services.metadata.config().roles.broker && is_fenced() {
         Response::text(503, "this broker is fenced\n")
     } else {
@@ -151,7 +169,7 @@ fn health(node: &MonitoredNode) -> Response {
 
 /// The response for `/metrics`, in Prometheus's text format.
 async fn metrics(node: Arc<MonitoredNode>) -> Response {
-    let share_groups = share_groups::describe(&node.services).await;
+    let (positions, share_groups) = tokio::join!(groups::positions(&node), share_groups::describe(&node.services));
     // This takes long with thousands of partitions, so it runs on a blocking thread.
     let written = system::spawn_blocking(move || {
         let mut exposition = Exposition::new(node.services.metadata.config().max_partition_series);
@@ -162,10 +180,16 @@ async fn metrics(node: Arc<MonitoredNode>) -> Response {
                 node.services.process.clock.uptime(),
                 &mut exposition,
             );
-            groups::write(&node, &mut exposition);
+            log_dirs::write(&node.services, &mut exposition);
+            replication::write(&node.services, &mut exposition);
+            transactions::write(&node.services, &mut exposition);
             share_groups::write(&share_groups, &mut exposition);
             tier::write(&node, &mut exposition);
-            topics::write(&node, &mut exposition);
+            if node.services.metadata.config().has_exporter_metrics {
+                groups::write(&positions, &mut exposition);
+                topics::write(&node, &mut exposition);
+            }
+            groups::write_unknown(&positions, &mut exposition);
         }
         controller::write(&node, &mut exposition);
         write_expiries(&node, &mut exposition);
@@ -175,7 +199,7 @@ async fn metrics(node: Arc<MonitoredNode>) -> Response {
         }
         requests::write_errors(&node.services.request_log, &mut exposition);
         clients::write(&process.client_metrics, process.clock.uptime(), &mut exposition);
-        process::write(node.idle_share(), &mut exposition);
+        process::write(node.idle_share(), node.started, &mut exposition);
         let about = "Metrics that have more series than ottla.metrics.max.partition.series allows.";
         exposition.single(
             "ottla_metrics_truncated",

@@ -3,11 +3,39 @@
 
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::{Counter, Gauge};
+use ottla_types::Timestamp;
 use std::fs;
 
-/// `idle` is the share of time, from 0 to 1, in which the threads had no work. The other values come from `/proc`, and
-/// are 0 on systems without it.
-pub fn write(idle: f64, exposition: &mut Exposition) {
+/// Linux's USER_HZ, which does not depend on the kernel's configuration.
+const TICKS_PER_SECOND: f64 = 100.0;
+
+/// `idle` is the share of time, from 0 to 1, in which the threads had no work. CPU time, memory and files come from
+/// `/proc`, and are 0 on systems without it.
+pub fn write(idle: f64, started: Timestamp, exposition: &mut Exposition) {
+    let about = "When this node started, in seconds since 1970.";
+    exposition.single("process_start_time_seconds", Gauge, about, started as f64 / 1000.0);
+    let ticks = cpu_ticks(&fs::read_to_string("/proc/self/stat").unwrap_or_default());
+    let about = "CPU time of this process, in user and in system mode.";
+    exposition.single(
+        "process_cpu_seconds_total",
+        Counter,
+        about,
+        ticks as f64 / TICKS_PER_SECOND,
+    );
+    write_resources(idle, exposition);
+}
+
+/// The sum of the 14th and the 15th field of `/proc/self/stat`. The second, in parentheses, may contain spaces.
+fn cpu_ticks(stat: &str) -> u64 {
+    let from_third = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
+    from_third
+        .skip(11)
+        .take(2)
+        .filter_map(|ticks| ticks.parse::<u64>().ok())
+        .sum()
+}
+
+fn write_resources(idle: f64, exposition: &mut Exposition) {
     let files = fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
     exposition.single("process_open_fds", Gauge, "Open files and connections.", files);
     // This file has the value in kB. Other files count in pages, whose size depends on the machine.

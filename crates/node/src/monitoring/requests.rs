@@ -15,7 +15,7 @@ const PERIOD_MS: i64 = 60_000;
 
 /// Kafka's percentiles. Dashboards compare the label as text, so it must be `0.50`. For the same reason the metrics are
 /// gauges: Prometheus 3 rewrites the label of a summary to `0.5`.
-const QUANTILES: [(&str, f64); 6] = [
+pub const QUANTILES: [(&str, f64); 6] = [
     ("0.50", 0.5),
     ("0.75", 0.75),
     ("0.95", 0.95),

@@ -43,7 +43,8 @@ pub async fn describe(services: &Services) -> Vec<DescribedGroup> {
     described
 }
 
-async fn ask<Q: Request>(services: &Services, request: Q) -> Option<Q::Answer> {
+/// Lets this broker answer a request, without authorization.
+pub async fn ask<Q: Request>(services: &Services, request: Q) -> Option<Q::Answer> {
     let listener = services.metadata.config().inter_broker_listener.as_str().into();
     let peer = Peer::new((Ipv4Addr::LOCALHOST, 0).into(), listener, false);
     api::answer_own(services, peer, None, &request, i16::MAX)

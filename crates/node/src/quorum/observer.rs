@@ -4,15 +4,17 @@
 //! learn that this broker leads it.
 
 use crate::quorum::metadata_log::{MetadataLog, MetadataRead};
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use ottla_decisions::metadata::{Changes, Image, Replay};
 use ottla_system as system;
+use ottla_system::Instant;
 use ottla_system::pauses::maybe_pause;
 use ottla_types::{NodeId, Offset};
 use std::io;
 use std::panic::resume_unwind;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::watch;
 
 /// Handles changes of the cluster metadata. It may block on the disk if topics or partitions have changed.
@@ -27,6 +29,8 @@ pub struct Published {
     /// The image that requests see. The listener has handled all of its changes.
     image: ArcSwap<Image>,
     newest: ArcSwap<Image>,
+    /// Since when the listener handles `newest`; `None` once it is published.
+    handled_since: ArcSwapOption<Instant>,
     /// The offset of `image`; -1 before the first one.
     applied: watch::Sender<Offset>,
 }
@@ -36,6 +40,7 @@ impl Default for Published {
         Published {
             image: ArcSwap::default(),
             newest: ArcSwap::default(),
+            handled_since: ArcSwapOption::empty(),
             applied: watch::Sender::new(-1),
         }
     }
@@ -50,6 +55,14 @@ impl Published {
     /// The newest image. It may not be published yet, because the listener is still handling its changes.
     pub(crate) fn newest(&self) -> Arc<Image> {
         self.newest.load_full()
+    }
+
+    /// For how long the newest image has been waiting to be published.
+    pub(crate) fn delay(&self) -> Duration {
+        self.handled_since
+            .load()
+            .as_deref()
+            .map_or(Duration::ZERO, Instant::elapsed)
     }
 
     /// The last offset that the published image includes.
@@ -96,6 +109,7 @@ impl Published {
         let offset = image.offset;
         maybe_pause();
         self.image.store(image);
+        self.handled_since.store(None);
         maybe_pause();
         self.applied.send_replace(offset);
     }
@@ -193,6 +207,7 @@ impl Observer {
 /// thread, because they may delete or open logs.
 async fn act(listener: &Arc<dyn ImageListener>, published: &Published, image: Arc<Image>, changes: Changes) {
     published.newest.store(image.clone());
+    published.handled_since.store(Some(Arc::new(Instant::now())));
     let touches_disk = !changes.partitions.is_empty() || !changes.topics_deleted.is_empty();
     if touches_disk {
         let listener = listener.clone();

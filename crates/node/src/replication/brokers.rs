@@ -9,7 +9,7 @@ use crate::replication::placements::Placements;
 use crate::replication::slow_work::SlowWork;
 use crate::replication::throttles::Throttles;
 use crate::replication::tier::Tier;
-use crate::replication::traffic::Topics;
+use crate::replication::traffic::{CleanerProgress, ReplicationCounts, Topics};
 use crate::reset_memory::ResetMemory;
 use ottla_decisions::metadata::{Image, MetadataVersion};
 use ottla_system::locks::{Mutex, RwLock, RwLockReadGuard};
@@ -65,6 +65,8 @@ pub struct Brokers {
     pub throttles: Throttles,
     /// The traffic counters of each topic, for metrics.
     pub topics: Topics,
+    pub(crate) replication: ReplicationCounts,
+    pub(crate) cleaner: Mutex<CleanerProgress>,
     /// Set at the start, if tiered storage is on.
     pub(crate) tier: OnceLock<Arc<Tier>>,
     /// Set at the start, if a test can empty the topics.
@@ -105,6 +107,8 @@ impl Brokers {
             slow_work: SlowWork::new(1),
             throttles: Throttles::default(),
             topics: Topics::default(),
+            replication: ReplicationCounts::default(),
+            cleaner: Mutex::default(),
         }
     }
 

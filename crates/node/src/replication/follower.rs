@@ -203,6 +203,12 @@ pub struct Diverging {
 }
 
 impl Partition {
+    /// How many offsets this log is behind the high watermark that the leader has last sent.
+    pub(crate) fn follower_lag(&self) -> Offset {
+        let committed = self.as_follower.leaders_high_watermark.load(Ordering::Relaxed);
+        committed.saturating_sub(self.log().end_offset()).max(0)
+    }
+
     /// Returns `None` if another fetcher is working on this partition.
     pub(crate) fn claim_for_fetcher(&self) -> Option<FetcherClaim<'_>> {
         let is_claimed = &self.as_follower.is_claimed;

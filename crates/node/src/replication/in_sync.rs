@@ -356,6 +356,7 @@ impl Partition {
 
     /// The controller has refused the proposal. Returns whether to ask again.
     pub(crate) fn isr_refused(&self, asked: &IsrProposal, why: ErrorCode) -> bool {
+        self.brokers.replication.failed_isr_updates.add(1);
         let state = self.state();
         let leader = state.leader.as_ref();
         let asks_again = leader.is_some_and(|leader| leader.lock().refused(asked, why));

@@ -84,6 +84,8 @@ pub(super) struct PartitionState {
     pub eligible: Vec<(NodeId, i64)>,
     /// Whether the metadata has this replica in the ISR.
     pub is_in_isr: bool,
+    /// The size of the ISR in the metadata; `None` before the first metadata.
+    pub isr_size: Option<usize>,
     /// Whether a reassignment is adding this replica.
     pub is_being_added: bool,
     /// The log dir of this replica according to the controller; `None` if the partition has no other replica.
@@ -196,6 +198,7 @@ impl Partition {
             offered_in: None,
             eligible: Vec::new(),
             is_in_isr: false,
+            isr_size: None,
             is_being_added: false,
             directory: None,
             leader: None,
@@ -330,8 +333,15 @@ impl Partition {
         }
     }
 
-    /// Notes whether this replica is in the ISR.
+    /// Notes whether this replica is in the ISR. The leader counts the changes of its size.
     fn follow_isr(&self, state: &mut PartitionState, known: &metadata::Partition) {
+        let size = known.isr.len();
+        if let Some(before) = state.isr_size.replace(size)
+            && known.leader == self.brokers.own
+        {
+            self.brokers.replication.isr_shrinks.add((size < before).into());
+            self.brokers.replication.isr_expands.add((size > before).into());
+        }
         let was_in_isr = state.is_in_isr;
         state.is_in_isr = known.isr.contains(&self.brokers.own);
         if state.is_in_isr != was_in_isr {

@@ -279,6 +279,16 @@ impl Replicas {
         self.shards.iter().map(|shard| shard.0.read().len()).sum()
     }
 
+    /// Number of replicas whose log or log dir has failed.
+    pub fn count_offline(&self) -> usize {
+        let is_offline = |state: &&ReplicaState| matches!(state, ReplicaState::Offline);
+        let counts = self
+            .shards
+            .iter()
+            .map(|shard| shard.0.read().values().filter(is_offline).count());
+        counts.sum()
+    }
+
     /// Creates planned logs, as long as `go_on` returns `true`. If the broker runs out of file descriptors or disk
     /// space, returns how many must be tried again later, and otherwise 0.
     pub fn make_planned(&self, mut go_on: impl FnMut() -> bool) -> usize {

@@ -1,10 +1,12 @@
-//! Counters for the traffic of each topic between clients and this broker. They never decrease.
+//! Numbers for metrics: the traffic of each topic between clients and this broker, replication, and compaction.
 
 use compact_str::CompactString;
+use ottla_system::Instant;
 use ottla_system::locks::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 /// The counters of one topic. They survive when partitions of the topic leave this broker and others arrive.
 #[derive(Debug, Default)]
@@ -20,6 +22,30 @@ pub struct Traffic {
     pub fetched: Count,
     pub failed_to_fetch: Count,
     pub remote: RemoteTraffic,
+}
+
+/// The counters of replication on this broker.
+#[derive(Debug, Default)]
+pub struct ReplicationCounts {
+    /// Bytes that this broker has fetched as a follower.
+    pub bytes_in: Count,
+    /// Bytes sent to followers.
+    pub bytes_out: Count,
+    /// Changes of the ISR of partitions that this broker leads, whether it or the controller has made them.
+    pub isr_shrinks: Count,
+    pub isr_expands: Count,
+    /// Changes of an ISR that the controller has refused.
+    pub failed_isr_updates: Count,
+}
+
+/// What the log cleaner has last done.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CleanerProgress {
+    /// When a cleaner last looked for a log; `None` before the first time.
+    pub looked: Option<Instant>,
+    /// The dirty ratio of the log that it has chosen then; 0 if none was dirty enough.
+    pub dirty_ratio: f64,
+    pub last_round: Duration,
 }
 
 /// What this broker has asked of remote storage.

@@ -37,6 +37,11 @@ impl Dirty {
         &self.log.name
     }
 
+    /// The share of the log that was not compacted yet.
+    pub fn ratio(&self) -> f64 {
+        self.dirt.ratio()
+    }
+
     /// Whether the log is dirty enough for a round of compaction.
     pub fn is_enough(&self) -> bool {
         self.dirt.is_enough(self.log.settings().min_cleanable_dirty_ratio)

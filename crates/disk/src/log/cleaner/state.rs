@@ -104,6 +104,11 @@ impl Log {
         self.cleaning.purged_below.load(Ordering::Acquire)
     }
 
+    /// Whether its last round of compaction has failed, and the cleaner does not try again yet.
+    pub fn is_uncleanable(&self, now: Timestamp) -> bool {
+        now < self.cleaning.rests_until.load(Ordering::Acquire)
+    }
+
     /// Call this before readers can see the gap.
     pub(crate) fn note_purged(&self, below: Offset) {
         self.cleaning.purged_below.fetch_max(below, Ordering::AcqRel);

@@ -1,5 +1,6 @@
 //! Counts the disk accesses that clients wait for, so that a broker can tell a stalled disk from a slow or idle one.
 
+use crate::log::dirs::flush_times::FlushTimes;
 use crate::log::replica::Log;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
@@ -20,6 +21,7 @@ pub struct Activity {
     /// The generation of new accesses. It changes when a stall begins.
     generation: AtomicUsize,
     is_stalled: AtomicBool,
+    pub flush_times: FlushTimes,
 }
 
 /// How many accesses have begun and ended.

@@ -6,6 +6,7 @@
 pub(super) mod activity;
 pub(super) mod dir;
 pub(super) mod dir_move;
+mod flush_times;
 pub(super) mod loader;
 pub(super) mod maintenance;
 pub(super) mod schedule;
