@@ -29,7 +29,7 @@ DEBIAN = {name: name for name in ("bash-static", "chromium", "cmake", "curl", "k
     "qemu-aarch64-static": "qemu-user-static",
 }
 CONDA = {"cargo-deny": "cargo-deny", "helm": "kubernetes-helm=4.2", "mdbook": "mdbook=0.5", "weed": "seaweedfs=4.18"}
-CONDA["docker-compose"] = "docker-compose"
+CONDA |= {"docker-compose": "docker-compose", "prometheus": "prometheus"}
 os.environ["PATH"] += ":/usr/sbin:/sbin" + "".join(f":{TOOLS}-{name}/bin" for name in CONDA)
 
 

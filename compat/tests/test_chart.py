@@ -28,7 +28,7 @@ external: {type: LoadBalancer, host: 'k{id}.example', annotations: {host: 'k{id}
 page: {service: true}
 schemaRegistry: {enabled: true}
 tieredStorage: {url: 's3://bucket/prefix', secret: s3}
-monitoring: {serviceMonitor: true, alerts: true, labels: {team: data}}
+monitoring: {serviceMonitor: true, alerts: true, dashboard: true, labels: {team: data}}
 rackLabel: zone
 env: [{name: A, value: b}]
 extraVolumes: [{name: extra, configMap: {name: extra}}]
@@ -155,14 +155,21 @@ def test_names_in_acls_reach_the_tool_unchanged():
     assert "--group=it's; *" in run("sh -c", [f"printf '%s\\n' {command}"]).stdout.splitlines()
 
 
-def test_alerts_are_those_of_the_guide_for_this_cluster_only():
-    assert f"```yaml\n{(CHART / 'alerts.yaml').read_text()}```" in (ROOT / "docs/operate/monitoring.md").read_text()
+def test_dashboard_and_alerts_are_those_of_the_files_and_alerts_see_this_cluster_only():
     objects = render(EVERYTHING)
     monitor = objects["ServiceMonitor/ottla"]["spec"]
     assert monitor["selector"]["matchLabels"].items() <= objects["Service/ottla-nodes"]["metadata"]["labels"].items()
     assert {"targetLabel": "job", "replacement": "data/ottla"} in monitor["endpoints"][0]["relabelings"]
-    for rule in objects["PrometheusRule/ottla"]["spec"]["groups"][0]["rules"]:
-        assert '{job="data/ottla"' in rule["expr"] and "}{" not in rule["expr"]
+    [shipped] = yaml.safe_load((CHART / "alerts.yaml").read_text())["groups"]
+    for rule, original in zip(
+        objects["PrometheusRule/ottla"]["spec"]["groups"][0]["rules"], shipped["rules"], strict=True
+    ):
+        assert '{job="data/ottla"' in rule["expr"] and not re.search(r"\b(kafka|ottla)_\w++(?!{job=)", rule["expr"])
+        expression = rule["expr"].replace('{job="data/ottla"}', "").replace('job="data/ottla",', "")
+        assert rule | {"expr": expression} == original | {"expr": original["expr"].replace('{job="ottla"}', "")}
+    dashboard = objects["ConfigMap/ottla-dashboard"]
+    assert dashboard["data"] == {"ottla.json": (CHART / "dashboard.json").read_text()}
+    assert dashboard["metadata"]["labels"].items() >= {"grafana_dashboard": "1", "team": "data"}.items()
 
 
 def test_chart_renders_the_same_as_a_subchart(tmp_path):

@@ -94,7 +94,10 @@ tieredStorage:
 # Objects for the Prometheus operator.
 monitoring:
   serviceMonitor: false
+  # A PrometheusRule with the rules of alerts.yaml.
   alerts: false
+  # A ConfigMap with dashboard.json and the label grafana_dashboard, which Grafana's sidecar looks for.
+  dashboard: false
   # The labels by which your Prometheus selects them.
   labels: {}
 

@@ -19,8 +19,8 @@ spec:
         - {targetLabel: kubernetes_pod_name, sourceLabels: [__meta_kubernetes_pod_name]}
 {{- end }}
 {{- if .Values.monitoring.alerts }}
-{{- /* These are the rules of docs/operate/monitoring.md. Each metric gets a selector, so that they see only this cluster. */}}
-{{- $rules := regexReplaceAll `\b(kafka|ottla)_\w+|\(ottla:\w+` (.Files.Get "alerts.yaml") `${0}{job="ottla"}` }}
+{{- /* Each metric gets a selector, so that the rules see only this cluster. */}}
+{{- $rules := regexReplaceAll `\b(kafka|ottla)_\w+` (.Files.Get "alerts.yaml") `${0}{job="ottla"}` }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
@@ -28,4 +28,14 @@ metadata:
   {{- include "ottla.metadata" (list . "" "metrics") | nindent 2 }}
     {{- with .Values.monitoring.labels }}{{ toYaml . | nindent 4 }}{{ end }}
 spec: {{- $rules | replace "}{" "," | replace `"ottla"` (quote $job) | nindent 2 }}
+{{- end }}
+{{- if .Values.monitoring.dashboard }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "ottla.metadata" (list . "-dashboard" "metrics") | nindent 2 }}
+    {{- merge (dict) .Values.monitoring.labels (dict "grafana_dashboard" "1") | toYaml | nindent 4 }}
+data:
+  ottla.json: {{ .Files.Get "dashboard.json" | toJson }}
 {{- end }}

@@ -125,7 +125,7 @@ spec:
         httpGet: {port: http, path: /ready}
         periodSeconds: 2
         timeoutSeconds: 2
-      # /health fails while a node waits for the others, and a restart would not help then.
+      # /health fails while a node waits for the others or has a failed disk, and a restart would not help then.
       livenessProbe:
         tcpSocket: {port: http}
         failureThreshold: 6
