@@ -86,7 +86,7 @@ impl Sender {
             .strip_prefix("broker-")
             .and_then(|rest| rest.split_once('-'));
         let is_purpose = |purpose: &str| {
-            ["fetcher-", "txn-", "share-state", "repair", "tiering"]
+            ["fetcher-", "txn-", "share-state", "repair", "tiering", "metrics"]
                 .iter()
                 .any(|known| purpose.starts_with(known))
         };
