@@ -77,10 +77,14 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "quorum",
         &["controller", "events", "raft", "metadata", "log", "logging", "peers"],
     ),
-    ("events", &["auth", "controller", "logging", "metadata"]),
+    (
+        "events",
+        &["auth", "controller", "group", "logging", "metadata", "transaction"],
+    ),
     (
         "coordinator",
         &[
+            "events",
             "machine",
             "share",
             "group",
@@ -191,6 +195,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &[
             "api",
             "auth",
+            "coordinator",
             "page",
             "group",
             "log",

@@ -69,7 +69,7 @@ fn a_group_that_is_named_twice_is_described_once() {
     let (_broker, mut client) = broker_with_topic(&folder);
     let request = DescribeGroupsRequest {
         groups: vec!["g".into(), "g".into()],
-        include_authorized_operations: false,
+        ..DescribeGroupsRequest::default()
     };
     let answer: DescribeGroupsResponse = client.call(6, &request).unwrap();
     assert_eq!(answer.groups.len(), 1);

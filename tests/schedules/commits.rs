@@ -41,6 +41,7 @@ impl Machine for Count {
     type Record = One;
     type Timer = ();
     type World = ();
+    type Event = ();
 
     fn decide(&mut self, (): &(), ticket: Ticket, (): ()) -> Decision<Count> {
         Decision::none().record(One).reply(ticket, self.0 + 1)
@@ -72,6 +73,7 @@ async fn live(partition: Arc<Partition>, ended: Arc<AtomicBool>) {
         load_bytes: 1 << 20,
         machine: Box::new(Count::default),
         world: Box::new(|_| ()),
+        report: Box::new(drop),
         compression: Compression::NONE,
         linger: Linger::WhileBusy,
         time_limit: Duration::from_secs(1 << 20),

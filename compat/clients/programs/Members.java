@@ -18,12 +18,14 @@ public class Members {
     static class Member extends Thread implements ConsumerRebalanceListener {
         final KafkaConsumer<String, String> consumer;
         final boolean paused;
+        /** Whether it exceeds max.poll.interval.ms after each poll that returns records. */
+        final boolean slow;
         final CountDownLatch assigned = new CountDownLatch(1);
         final Semaphore read = new Semaphore(0);
         volatile boolean leaving;
         volatile Throwable failed;
 
-        /** NAME BROKER GROUP TOPICS [pause] [KEY=VALUE ...]. TOPICS that begin with ^ are a pattern, which the broker matches. */
+        /** NAME BROKER GROUP TOPICS [pause] [slow] [KEY=VALUE ...]. TOPICS that begin with ^ are a pattern, which the broker matches. */
         Member(String[] words) {
             Properties properties = new Properties();
             properties.putAll(Map.of("client.id", words[1], "bootstrap.servers", words[2], "group.id", words[3],
@@ -32,6 +34,7 @@ public class Members {
                 if (word.contains("="))
                     properties.put(word.substring(0, word.indexOf('=')), word.substring(word.indexOf('=') + 1));
             paused = Arrays.asList(words).contains("pause");
+            slow = Arrays.asList(words).contains("slow");
             consumer = new KafkaConsumer<>(properties, new StringDeserializer(), new StringDeserializer());
             if (words[4].startsWith("^"))
                 consumer.subscribe(new SubscriptionPattern(words[4]), this);
@@ -44,7 +47,9 @@ public class Members {
             try {
                 while (!leaving) {
                     int count = consumer.poll(Duration.ofMillis(20)).count();
-                    if (count > 0) {
+                    if (count > 0 && slow) {
+                        Thread.sleep(3000);
+                    } else if (count > 0) {
                         consumer.commitSync();
                         read.release(count);
                     }

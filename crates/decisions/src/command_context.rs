@@ -9,20 +9,23 @@ use ottla_types::Timestamp;
 ///
 /// The functions that handle a command pass the context along and add to it. Nothing is written or sent until the state
 /// machine returns the decision to the runtime.
-pub struct CommandContext<'a, M: Machine> {
+pub struct CommandContext<'a, M: Machine, Notes = ()> {
     pub world: &'a CoordinatorInputs,
     pub decision: Decision<M>,
     /// Bytes that this command may still write. All its records must fit into one batch.
     pub room: usize,
+    /// What the handlers pass on to the end of the step.
+    pub notes: Notes,
 }
 
-impl<'a, M: Machine> CommandContext<'a, M> {
+impl<'a, M: Machine, Notes: Default> CommandContext<'a, M, Notes> {
     /// Begins a decision that may write `room` bytes.
     pub fn with_room(world: &'a CoordinatorInputs, room: usize) -> Self {
         CommandContext {
             world,
             decision: Decision::none(),
             room,
+            notes: Notes::default(),
         }
     }
 

@@ -36,6 +36,8 @@ pub trait Machine: Sized + Send + 'static {
     type Timer: Clone + Ord + Send;
     /// Input of a machine besides its own state: time, metadata and configuration.
     type World;
+    /// Something that has happened, for the node's log.
+    type Event;
 
     /// Handles a command. The reply for `ticket` may also come with a later decision, as for a JoinGroup that waits for
     /// other members.
@@ -168,6 +170,8 @@ pub struct Decision<M: Machine> {
     pub timers: Vec<(M::Timer, Option<Uptime>)>,
     /// Work to run in the background, so that other commands need not wait for it.
     pub jobs: Vec<BackgroundJob<M>>,
+    /// What the runtime logs. `apply` cannot return any, so loading a log repeats none.
+    pub events: Vec<M::Event>,
 }
 
 impl<M: Machine> Default for Decision<M> {
@@ -177,6 +181,7 @@ impl<M: Machine> Default for Decision<M> {
             replies: Vec::new(),
             timers: Vec::new(),
             jobs: Vec::new(),
+            events: Vec::new(),
         }
     }
 }
@@ -220,6 +225,7 @@ impl<M: Machine> Decision<M> {
         self.replies.extend(other.replies);
         self.timers.extend(other.timers);
         self.jobs.extend(other.jobs);
+        self.events.extend(other.events);
         self
     }
 }

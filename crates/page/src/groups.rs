@@ -6,6 +6,7 @@
 use crate::cluster::{Cluster, Leaders, Offsets, leaders_of};
 use crate::http::Response;
 use crate::lag;
+use crate::rebalances::{self, Rebalance};
 use crate::share_groups::{Progress, SharePartitions};
 use crate::{Answer, share_groups};
 use compact_str::CompactString;
@@ -84,6 +85,7 @@ struct GroupDetails<'a> {
     summary: GroupSummary<'a>,
     members: Vec<MemberDetails<'a>>,
     offsets: Vec<PartitionOffsets<'a>>,
+    rebalances: Vec<Rebalance>,
 }
 
 #[derive(Serialize)]
@@ -153,10 +155,12 @@ pub async fn describe(
     });
     let mut offsets = Vec::from_iter(offsets);
     add_ages(cluster, &mut offsets, &leaders, may_read, now).await;
+    let rebalances = rebalances::of_group(cluster, group.coordinator, id, now).await;
     cluster.answer(GroupDetails {
         summary: group.summary(&partitions, &ends),
         members: group.members.iter().map(Member::details).collect(),
         offsets,
+        rebalances,
     })
 }
 
@@ -430,7 +434,7 @@ async fn add_streams_members(cluster: &mut Cluster, broker: NodeId, groups: &mut
 async fn add_classic_members(cluster: &mut Cluster, broker: NodeId, groups: &mut Groups, topics: &BTreeSet<&str>) {
     let request = DescribeGroupsRequest {
         groups: active(groups, "classic"),
-        include_authorized_operations: false,
+        ..DescribeGroupsRequest::default()
     };
     if request.groups.is_empty() {
         return;

@@ -22,6 +22,7 @@ mod lag;
 mod message;
 mod messages;
 mod node;
+mod rebalances;
 mod schemas;
 mod search;
 mod sessions;

@@ -194,6 +194,8 @@ impl Groups {
         let piece = matching.next_piece(&id, context.room());
         let is_last = piece.is_empty();
         let changes = if is_last {
+            // A rebalance may be complete now, even if no record follows.
+            context.notes.group = Some(id.clone());
             group.finish_resolving(context.world, &matching.image)
         } else {
             group.learn(context.world, piece, matching.image.offset)

@@ -1,5 +1,6 @@
 //! Input and output of one command or timer of the group coordinator.
 
+use crate::group::rebalances::Notes;
 use crate::group::records::Record;
 use crate::group::{Groups, size};
 use crate::metadata::{CoordinatorInputs, offsets_compression};
@@ -7,7 +8,7 @@ use ottla_records::compress::Codec;
 use ottla_types::ErrorCode;
 
 /// The context of one command of the group coordinator. It counts the bytes of its records, because they must all fit into one batch.
-pub type CommandContext<'a> = crate::command_context::CommandContext<'a, Groups>;
+pub type CommandContext<'a> = crate::command_context::CommandContext<'a, Groups, Notes>;
 
 impl<'a> CommandContext<'a> {
     /// Begins a command that may write one full batch to `__consumer_offsets`.

@@ -7,12 +7,13 @@ use crate::group::classic::{ClassicGroup, leave, refused_join};
 use crate::group::consumer::ConsumerGroup;
 use crate::group::consumer_dispatch::set_timers;
 use crate::group::context::CommandContext;
-use crate::group::offsets::{Deletion, Offsets};
+use crate::group::offsets::{Committers, Deletion, Offsets};
+use crate::group::rebalances::{Rebalances, Trigger};
 use crate::group::records::Record;
 use crate::group::share::ShareGroup;
 use crate::group::size::MAX_TEXT_LENGTH;
 use crate::group::streams::{StreamsGroup, StreamsTimer};
-use crate::group::{Client, Command, Reply, consumer};
+use crate::group::{Client, Command, Event, Reply, consumer};
 use crate::machine::{Decision, Machine, Ticket};
 use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
@@ -64,6 +65,8 @@ pub enum Timer {
     ShareSession(CompactString, CompactString),
     /// A timer of a streams group.
     Streams(CompactString, StreamsTimer),
+    /// Checks whether the rebalance of a group of any kind is complete, or takes long.
+    Rebalance(CompactString),
     /// Looks for expired offsets, starting with this group.
     Expiry(CompactString),
     /// Continues to remove offsets of deleted topics, starting with this group.
@@ -77,6 +80,8 @@ pub struct Groups {
     pub(in crate::group) groups: BTreeMap<CompactString, Group>,
     /// The committed offsets of all groups. They are kept apart from the groups, so they survive a change of protocol.
     pub(in crate::group) offsets: Offsets,
+    pub(in crate::group) rebalances: Rebalances,
+    pub(in crate::group) committers: Committers,
     /// `false` while the log is being loaded, `true` afterwards.
     pub(in crate::group) live: bool,
 }
@@ -97,6 +102,78 @@ impl Groups {
         match self.groups.get_mut(id) {
             Some(Group::Classic(group)) => Some(group),
             Some(Group::Consumer(_) | Group::Share(_) | Group::Streams(_)) | None => None,
+        }
+    }
+
+    /// `None` means that the handler replies by itself, possibly with a later command, or that no client waits.
+    fn handle(&mut self, context: &mut CommandContext<'_>, ticket: Ticket, command: Command) -> Option<Reply> {
+        let (image, now) = (&context.world.image, context.world.uptime);
+        match command {
+            Command::Join(client, request, fresh) => {
+                self.join(context, (ticket, &client), request, fresh);
+                None
+            }
+            Command::Sync(client, request) => {
+                self.sync(context, ticket, &client, &request);
+                None
+            }
+            Command::Leave(client, request) => {
+                self.leave(context, ticket, &client, request);
+                None
+            }
+            Command::Heartbeat(_, request) => {
+                let error = self.heartbeat(context, &request).err().unwrap_or(ErrorCode::None);
+                Some(Reply::Heartbeat(HeartbeatResponse {
+                    error_code: error.code(),
+                    ..Default::default()
+                }))
+            }
+            Command::Commit(client, request) => Some(Reply::Commit(self.commit(context, &client, &request))),
+            Command::CommitFromOutside(client, request) => Some(Reply::CommitFromOutside(
+                self.commit_from_outside(context, &client, &request),
+            )),
+            Command::CommitInTransaction(request) => Some(Reply::Commit(self.commit_in_transaction(context, &request))),
+            Command::FetchOffsets(request, stability) => {
+                Some(Reply::FetchOffsets(self.fetch(image, request, stability)))
+            }
+            Command::DeleteOffsets(request) => Some(Reply::DeleteOffsets(self.delete_offsets(context, request))),
+            Command::TopicsDeleted(topics) => {
+                let deletion = Deletion::Of(topics, context.now());
+                self.topics_deleted(context, &deletion, "");
+                Some(Reply::Done)
+            }
+            Command::Describe(client, group) => Some(Reply::Describe(self.describe(&client, group))),
+            Command::Rebalances(group) => Some(Reply::Rebalances(self.describe_rebalances(now, &group))),
+            Command::Delete(group) => Some(Reply::Delete(self.delete(context, group))),
+            Command::List(states, types) => Some(Reply::List(self.list(&states, &types))),
+            Command::DescribeConsumer(group) => Some(Reply::DescribeConsumer(self.describe_consumer(context, group))),
+            Command::ShareHeartbeat(client, request) => {
+                Some(Reply::ShareHeartbeat(self.share_heartbeat(context, &client, &request)))
+            }
+            Command::DescribeShare(group) => Some(Reply::DescribeShare(self.describe_share(context, &group))),
+            Command::SharePartitions(group, change) => Some(Reply::SharePartitions(
+                self.change_share_partitions(context, &group, change),
+            )),
+            Command::StreamsHeartbeat(client, request) => Some(Reply::StreamsHeartbeat(
+                self.streams_heartbeat(context, &client, &request),
+            )),
+            Command::DescribeStreams(group) => Some(Reply::DescribeStreams(self.describe_streams(&group))),
+            Command::StreamsAssigned(group, targets) => {
+                self.streams_assigned(context, &group, targets);
+                None
+            }
+            Command::Matched(group, matching) => {
+                self.matched(context, group, matching);
+                None
+            }
+            Command::Assigned(group, epoch, targets) => {
+                self.assigned(context, group, epoch, targets);
+                None
+            }
+            Command::ConsumerHeartbeat(client, request, fault) => {
+                let response = self.consumer_heartbeat(context, &client, &request, fault.as_deref());
+                Some(Reply::ConsumerHeartbeat(response))
+            }
         }
     }
 
@@ -228,84 +305,21 @@ impl Machine for Groups {
     type Record = Record;
     type Timer = Timer;
     type World = CoordinatorInputs;
+    type Event = Event;
 
     fn decide(&mut self, world: &CoordinatorInputs, ticket: Ticket, command: Command) -> Decision<Groups> {
         let context = &mut CommandContext::new(world);
-        // `None` means that the handler replies by itself, possibly with a later command, or that no client waits.
-        let reply = match command {
-            Command::Join(client, request, fresh) => {
-                self.join(context, (ticket, &client), request, fresh);
-                None
-            }
-            Command::Sync(client, request) => {
-                self.sync(context, ticket, &client, &request);
-                None
-            }
-            Command::Leave(client, request) => {
-                self.leave(context, ticket, &client, request);
-                None
-            }
-            Command::Heartbeat(_, request) => {
-                let error = self.heartbeat(context, &request).err().unwrap_or(ErrorCode::None);
-                Some(Reply::Heartbeat(HeartbeatResponse {
-                    error_code: error.code(),
-                    ..Default::default()
-                }))
-            }
-            Command::Commit(client, request) => Some(Reply::Commit(self.commit(context, &client, &request))),
-            Command::CommitInTransaction(request) => Some(Reply::Commit(self.commit_in_transaction(context, &request))),
-            Command::FetchOffsets(request, stability) => Some(Reply::FetchOffsets(self.fetch(
-                &context.world.image,
-                request,
-                stability,
-            ))),
-            Command::DeleteOffsets(request) => Some(Reply::DeleteOffsets(self.delete_offsets(context, request))),
-            Command::TopicsDeleted(topics) => {
-                let deletion = Deletion::Of(topics, context.now());
-                self.topics_deleted(context, &deletion, "");
-                Some(Reply::Done)
-            }
-            Command::Describe(client, group) => Some(Reply::Describe(self.describe(&client, group))),
-            Command::Delete(group) => Some(Reply::Delete(self.delete(context, group))),
-            Command::List(states, types) => Some(Reply::List(self.list(&states, &types))),
-            Command::DescribeConsumer(group) => Some(Reply::DescribeConsumer(self.describe_consumer(context, group))),
-            Command::ShareHeartbeat(client, request) => {
-                Some(Reply::ShareHeartbeat(self.share_heartbeat(context, &client, &request)))
-            }
-            Command::DescribeShare(group) => Some(Reply::DescribeShare(self.describe_share(context, &group))),
-            Command::SharePartitions(group, change) => Some(Reply::SharePartitions(
-                self.change_share_partitions(context, &group, change),
-            )),
-            Command::StreamsHeartbeat(client, request) => Some(Reply::StreamsHeartbeat(
-                self.streams_heartbeat(context, &client, &request),
-            )),
-            Command::DescribeStreams(group) => Some(Reply::DescribeStreams(self.describe_streams(&group))),
-            Command::StreamsAssigned(group, targets) => {
-                self.streams_assigned(context, &group, targets);
-                None
-            }
-            Command::Matched(group, matching) => {
-                self.matched(context, group, matching);
-                None
-            }
-            Command::Assigned(group, epoch, targets) => {
-                self.assigned(context, group, epoch, targets);
-                None
-            }
-            Command::ConsumerHeartbeat(client, request, fault) => {
-                let response = self.consumer_heartbeat(context, &client, &request, fault.as_deref());
-                Some(Reply::ConsumerHeartbeat(response))
-            }
-        };
-        if let Some(reply) = reply {
+        context.notes.trigger = Trigger::of_command(&command);
+        if let Some(reply) = self.handle(context, ticket, command) {
             context.reply(ticket, reply);
         }
+        self.follow_rebalances(context);
         std::mem::take(&mut context.decision)
     }
 
     fn needs_write(&self, command: &Command) -> bool {
         match command {
-            Command::Commit(..) | Command::CommitInTransaction(_) => true,
+            Command::Commit(..) | Command::CommitFromOutside(..) | Command::CommitInTransaction(_) => true,
             Command::DeleteOffsets(_) | Command::Delete(_) => true,
             // A new generation must be durable before members use it.
             Command::Join(..) => true,
@@ -329,6 +343,7 @@ impl Machine for Groups {
 
     fn expire(&mut self, world: &CoordinatorInputs, timer: Timer) -> Decision<Groups> {
         let context = &mut CommandContext::new(world);
+        context.notes.trigger = Trigger::of_timer(&timer);
         match &timer {
             Timer::Session(group, member) => {
                 if let Some(group) = self.classic_mut(group) {
@@ -348,9 +363,11 @@ impl Machine for Groups {
             Timer::Consumer(group, timer) => self.consumer_timer(context, group, timer),
             Timer::ShareSession(group, member) => self.share_session_ended(context, group, member),
             Timer::Streams(group, timer) => self.streams_timer(context, group, timer),
+            Timer::Rebalance(group) => self.check_rebalance(context, group),
             Timer::Expiry(from) => self.expire_offsets(context, from),
             Timer::TopicsDeleted(deletion, from) => self.topics_deleted(context, deletion, from),
         }
+        self.follow_rebalances(context);
         std::mem::take(&mut context.decision)
     }
 
@@ -394,6 +411,7 @@ impl Machine for Groups {
             | Record::StreamsTargetMember(..)
             | Record::StreamsCurrent(..) => self.apply_to_streams_group(record),
         }
+        self.forget_rebalances_if_deleted(record);
     }
 
     fn apply_pending(&mut self, producer: ProducerId, record: &Record) {
@@ -419,6 +437,7 @@ impl Machine for Groups {
             self.groups.entry(group.clone()).or_insert_with(missing);
         }
         let context = &mut CommandContext::new(world);
+        let mut rebalancing = Vec::new();
         for (id, group) in &mut self.groups {
             match group {
                 Group::Classic(group) => group.resume(context),
@@ -429,6 +448,13 @@ impl Machine for Groups {
                     set_timers(context, id, timers.into_iter());
                 }
             }
+            if context.notes.group.is_some() {
+                rebalancing.push(std::mem::take(&mut context.notes));
+            }
+        }
+        for notes in rebalancing {
+            context.notes = notes;
+            self.follow_rebalances(context);
         }
         self.watch_offsets(context);
         // Topics may have been deleted while no coordinator was running.

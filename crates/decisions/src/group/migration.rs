@@ -9,6 +9,7 @@ use crate::group::context::CommandContext;
 use crate::group::embedded::Malformed;
 use crate::group::groups::Group;
 use crate::group::membership::Refusal;
+use crate::group::rebalances::{MemberSummary, Reason};
 use crate::group::{Groups, consumer, embedded};
 use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
@@ -125,6 +126,16 @@ impl Groups {
         changes.records.push(group.record());
         let written = context.record_all(changes.records);
         written.map_err(|error| Refusal::new(error, error.text()))?;
+        for member in downgrade
+            .leaving
+            .iter()
+            .filter_map(|member| before.member_summary(member))
+        {
+            context.departure(id, member);
+        }
+        if downgrade.rebalance {
+            context.cause(id, Reason::ProtocolChanged, MemberSummary::default());
+        }
         group.go_on(context, downgrade.rebalance);
         let before = self.groups.insert(id.clone(), Group::Classic(Box::new(group)));
         before.iter().for_each(|group| group.stop_timers(context));

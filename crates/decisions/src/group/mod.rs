@@ -6,7 +6,7 @@
 //! which a member computes the assignment. `consumer/` has the protocol of KIP-848, in which the coordinator does.
 //! `migration.rs` converts groups between the two, and `offsets/` keeps the committed offsets of both.
 //! `share/` has the members of share groups, and `streams/` the groups of Kafka Streams (KIP-1071).
-//! `membership/` has what the groups with member epochs have in common.
+//! `membership/` has what the groups with member epochs have in common. `rebalances/` explains rebalances to operators.
 
 mod classic;
 pub mod consumer;
@@ -19,11 +19,13 @@ pub mod hash;
 mod membership;
 mod migration;
 mod offsets;
+mod rebalances;
 pub(crate) mod records;
 mod share;
 mod size;
 mod sorted;
 mod streams;
+mod summary;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
@@ -38,7 +40,7 @@ use ottla_messages::consumer_group_describe_response::DescribedGroup as Describe
 use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use ottla_messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 use ottla_messages::delete_groups_response::DeletableGroupResult;
-use ottla_messages::describe_groups_response::DescribedGroup;
+use ottla_messages::describe_groups_response::{DescribedGroup, GroupRebalance};
 use ottla_messages::heartbeat_request::HeartbeatRequest;
 use ottla_messages::heartbeat_response::HeartbeatResponse;
 use ottla_messages::join_group_request::JoinGroupRequest;
@@ -58,17 +60,19 @@ use ottla_messages::sync_group_request::SyncGroupRequest;
 use ottla_messages::sync_group_response::SyncGroupResponse;
 use ottla_messages::txn_offset_commit_request::TxnOffsetCommitRequest;
 use ottla_types::{ErrorCode, Uuid};
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
 
 pub use consumer::fault;
 pub use groups::{Groups, Timer};
 pub use membership::Refusal;
-pub use offsets::CommittedOffset;
+pub use offsets::{CommittedOffset, OffsetReset};
 pub use offsets::{answer_to_commit, answer_to_transactional_commit};
+pub use rebalances::{Cause, MemberSummary, Reason, Rebalance, RebalanceReport};
 pub use share::{PartitionSet, PartitionsChange, ShareHeartbeat, SharePartitions};
 pub use streams::{StreamsHeartbeat, StreamsRequest, StreamsStatus};
+pub use summary::{GroupKind, GroupSummary};
 
 /// The client that sent a request, and the version of the request.
 #[derive(Clone, Debug)]
@@ -78,6 +82,8 @@ pub struct Client {
     pub id: CompactString,
     /// The client's address in Kafka's format, such as `/127.0.0.1`.
     pub host: CompactString,
+    /// Tells the connections of one host apart.
+    pub port: u16,
     /// Limits the topics that a subscription by regular expression can match.
     pub visible: VisibleTopics,
 }
@@ -145,6 +151,8 @@ pub enum Command {
     Assigned(CompactString, i32, Targets),
     /// OffsetCommit. The request is shared, because the caller also builds the response from it.
     Commit(Client, Arc<OffsetCommitRequest>),
+    /// Like `Commit`, from a tool or a consumer that is no member of the group.
+    CommitFromOutside(Client, Arc<OffsetCommitRequest>),
     /// Like `Commit`, but in a producer's transaction.
     CommitInTransaction(Arc<TxnOffsetCommitRequest>),
     /// OffsetFetch for one group.
@@ -153,6 +161,8 @@ pub enum Command {
     DeleteOffsets(OffsetDeleteRequest),
     /// DescribeGroups for one group id. It describes only classic groups.
     Describe(Client, CompactString),
+    /// The last rebalances of a group of any kind.
+    Rebalances(CompactString),
     /// ConsumerGroupDescribe for one group id.
     DescribeConsumer(CompactString),
     ShareHeartbeat(Client, ShareGroupHeartbeatRequest),
@@ -173,6 +183,25 @@ pub enum Command {
     TopicsDeleted(DeletedTopics),
 }
 
+/// Something that has happened to a group, for the log. A text is the group id.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Event {
+    /// Every member has its assignment, or the last one has left.
+    Rebalanced(RebalanceReport),
+    /// A rebalance is still not complete, and waits for this member.
+    SlowRebalance(RebalanceReport, Option<MemberSummary>),
+    /// A member has timed out while a rebalance was running.
+    DroppedOut(CompactString, Cause),
+    /// A static member has taken the place of its predecessor, without a rebalance.
+    Replaced(CompactString, MemberSummary),
+    OffsetsExpired {
+        group: CompactString,
+        /// The number of offsets by topic.
+        topics: BTreeMap<CompactString, usize>,
+        is_group_deleted: bool,
+    },
+}
+
 /// The response to a `Command`, in the variant with the same name. The results of background tasks get no reply.
 pub enum Reply {
     Join(JoinGroupResponse),
@@ -183,9 +212,12 @@ pub enum Reply {
     /// The result for all partitions of the commit. `answer_to_commit` and `answer_to_transactional_commit` build the
     /// responses.
     Commit(Result<(), ErrorCode>),
+    /// Has the offsets if the commit looks like a reset.
+    CommitFromOutside(Result<Vec<OffsetReset>, ErrorCode>),
     FetchOffsets(OffsetFetchResponseGroup),
     DeleteOffsets(OffsetDeleteResponse),
     Describe(DescribedGroup),
+    Rebalances(Vec<GroupRebalance>),
     DescribeConsumer(DescribedConsumerGroup),
     ShareHeartbeat(Result<ShareHeartbeat, ShareError>),
     DescribeShare(Result<DescribedShareGroup, ShareError>),

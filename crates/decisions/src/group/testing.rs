@@ -185,6 +185,7 @@ pub fn client(version: i16) -> Client {
         version,
         id: "app".into(),
         host: "/127.0.0.1".into(),
+        port: 0,
         visible: VisibleTopics::default(),
     }
 }

@@ -21,6 +21,8 @@ pub struct Driver<M: Machine> {
     pub answers: HashMap<Ticket, M::Reply>,
     /// Commands that have no answer yet.
     pub asked: BTreeSet<Ticket>,
+    /// Events that the test has not taken yet.
+    pub events: Vec<M::Event>,
     /// The last number from `fresh_number`.
     latest: u64,
 }
@@ -55,6 +57,7 @@ where
             timers: BTreeMap::new(),
             answers: HashMap::new(),
             asked: BTreeSet::new(),
+            events: Vec::new(),
             latest: 0,
         };
         driver.reload();
@@ -111,6 +114,7 @@ where
             assert!(self.asked.remove(&ticket), "{ticket:?} was answered twice");
             self.answers.insert(ticket, reply);
         }
+        self.events.extend(decision.events);
         for job in decision.jobs {
             let decision = self.machine.decide(&self.world, Ticket::NOBODY, job());
             self.carry_out(decision);

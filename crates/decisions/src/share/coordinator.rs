@@ -308,6 +308,7 @@ impl Machine for ShareStates {
     type Record = Record;
     type Timer = Infallible;
     type World = CoordinatorInputs;
+    type Event = Infallible;
 
     fn decide(&mut self, world: &CoordinatorInputs, ticket: Ticket, command: Command) -> Decision<ShareStates> {
         let (records, reply) = match command {

@@ -5,7 +5,7 @@ use crate::transaction::context::CommandContext;
 use crate::transaction::state::TransactionStatus;
 use crate::transaction::transaction::Transaction;
 use crate::transaction::transactions::marker;
-use crate::transaction::{End, MarkersWritten, OWN_EPOCHS, Producer, Reply, Timer, Transactions};
+use crate::transaction::{End, MarkersWritten, OWN_EPOCHS, Producer, Reply, TimedOut, Timer, Transactions};
 use compact_str::CompactString;
 use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, ProducerEpoch, ProducerId};
@@ -140,10 +140,21 @@ impl Transactions {
     /// Aborts a transaction that has been open for longer than its timeout.
     pub(in crate::transaction) fn timed_out(&mut self, context: &mut CommandContext<'_>, id: &CompactString) {
         let is_open = |known: &Transaction| known.state == TransactionStatus::Ongoing;
-        if is_switched_on(Rule::EndAbandoned)
-            && self.known.get(id).is_some_and(is_open)
-            && let Err(error) = self.abort(context, id, None)
-        {
+        let Some(known) = self
+            .known
+            .get(id)
+            .filter(|known| is_open(known) && is_switched_on(Rule::EndAbandoned))
+        else {
+            return;
+        };
+        let event = TimedOut {
+            transactional_id: id.clone(),
+            producer: known.producer,
+            timeout_ms: known.timeout_ms,
+            open_ms: context.age(known.started),
+            partitions: known.partitions.clone(),
+        };
+        if let Err(error) = self.abort(context, id, None) {
             warn!(
                 "the transaction of {id} has timed out and cannot be aborted yet: {}",
                 error.text()
@@ -152,6 +163,8 @@ impl Transactions {
             // transaction until the abort succeeds.
             let again = context.int("transaction.abort.timed.out.transaction.cleanup.interval.ms");
             context.set_timer(Timer::Timeout(id.clone()), again);
+        } else {
+            context.decision.events.push(event);
         }
     }
 }

@@ -39,6 +39,16 @@ pub use state::TransactionStatus;
 pub use transaction::{NO_EPOCH, NO_TIMEOUT, OWN_EPOCHS, Producer, SHARED_EPOCH};
 pub use transactions::{Timer, Transactions};
 
+/// A transaction that the coordinator aborts, because it has been open for longer than its timeout.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TimedOut {
+    pub transactional_id: CompactString,
+    pub producer: Producer,
+    pub timeout_ms: i32,
+    pub open_ms: i64,
+    pub partitions: transaction::Partitions,
+}
+
 /// A request to the transaction coordinator.
 pub enum Command {
     Begin(Begin),

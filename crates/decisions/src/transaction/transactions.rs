@@ -8,7 +8,7 @@ use crate::transaction::outcomes::TxnOutcomes;
 use crate::transaction::records::Record;
 use crate::transaction::state::TransactionStatus;
 use crate::transaction::transaction::Transaction;
-use crate::transaction::{Command, Marker, Reply};
+use crate::transaction::{Command, Marker, Reply, TimedOut};
 use compact_str::CompactString;
 use ottla_types::{ErrorCode, ProducerEpoch, ProducerId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -143,6 +143,7 @@ impl Machine for Transactions {
     type Record = Record;
     type Timer = Timer;
     type World = CoordinatorInputs;
+    type Event = TimedOut;
 
     fn decide(&mut self, world: &CoordinatorInputs, ticket: Ticket, command: Command) -> Decision<Transactions> {
         let context = &mut CommandContext::new(world);

@@ -3,11 +3,12 @@
 
 use crate::api_common::auto_topics::image_with;
 use crate::api_common::share_states::change_partitions;
+use crate::events;
 use crate::services::{ControllerAccess, Coordination, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_decisions::auth::resource::{Operation, Resource};
-use ottla_decisions::group::{PartitionSet, PartitionsChange};
+use ottla_decisions::group::{OffsetReset, PartitionSet, PartitionsChange};
 use ottla_decisions::share::{ShareError, ShareKey, StateOperation};
 use ottla_messages::alter_share_group_offsets_request::AlterShareGroupOffsetsRequest;
 use ottla_messages::alter_share_group_offsets_response::{
@@ -43,6 +44,7 @@ pub async fn handle(
             image_with(metadata, controller, SHARE_GROUP_STATE).await;
         }
         reset(coordinators, &request.group_id, &mut offsets).await?;
+        events::groups::log_reset(&cx.actor(), &request.group_id, &resets_of(&offsets));
         Ok(offsets)
     };
     let altered = altering.await;
@@ -102,6 +104,20 @@ fn partitions_of(offsets: &Offsets) -> PartitionSet {
         }
     }
     set
+}
+
+fn resets_of(offsets: &Offsets) -> Vec<OffsetReset> {
+    let resets = offsets.iter().flat_map(|(topic, (_, partitions))| {
+        partitions.iter().filter_map(|(partition, offset)| {
+            Some(OffsetReset {
+                topic: topic.clone(),
+                partition: *partition,
+                from: None,
+                to: *offset.as_ref().ok()?,
+            })
+        })
+    });
+    resets.collect()
 }
 
 async fn reset(coordinators: &Coordination, group: &CompactString, offsets: &mut Offsets) -> Result<(), ShareError> {

@@ -4,6 +4,7 @@
 
 use crate::api_common::duplicates::each_once;
 use crate::api_common::share_states::delete_states;
+use crate::events::admin;
 use crate::services::{Coordination, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
@@ -25,6 +26,9 @@ pub async fn handle(cx: &Context, coordinators: &Coordination, request: DeleteGr
             continue;
         }
         let deleted = delete(coordinators, &group_id).await;
+        if deleted.as_ref().is_ok_and(|result| result.error_code == 0) {
+            admin!(Some(&cx.actor()), "Group deleted", group = group_id.as_str());
+        }
         results.push(deleted.unwrap_or_else(|error| DeletableGroupResult {
             error_code: error.code(),
             error_message: None,

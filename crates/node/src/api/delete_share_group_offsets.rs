@@ -2,6 +2,7 @@
 
 use crate::api_common::duplicates::each_once;
 use crate::api_common::share_states::delete_states;
+use crate::events::admin;
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -67,5 +68,10 @@ async fn delete(
             error_message,
         }
     });
-    Ok(results.collect())
+    let results = Vec::from_iter(results);
+    for topic in results.iter().filter(|topic| topic.error_code == 0) {
+        let (group, topics) = (request.group_id.as_str(), topic.topic_name.as_str());
+        admin!(Some(&cx.actor()), "Offsets deleted", group, topics);
+    }
+    Ok(results)
 }

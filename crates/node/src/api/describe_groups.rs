@@ -5,6 +5,7 @@
 use crate::api_common::duplicates::each_once;
 use crate::services::{Coordination, only};
 use crate::session::context::Context;
+use compact_str::CompactString;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Command;
 use ottla_messages::describe_groups_request::DescribeGroupsRequest;
@@ -26,6 +27,10 @@ pub async fn handle(
             });
             continue;
         }
+        if request.ottla_only_rebalances {
+            described_groups.push(rebalances(coordinators, group_id).await);
+            continue;
+        }
         let command = Command::Describe(cx.client(), group_id.clone());
         let described = coordinators.of_group(&group_id, command, only!(Describe)).await;
         let mut described = described.unwrap_or_else(|error| DescribedGroup {
@@ -43,5 +48,17 @@ pub async fn handle(
     DescribeGroupsResponse {
         groups,
         ..DescribeGroupsResponse::default()
+    }
+}
+
+/// The last rebalances of a group of any kind, for the page and `ottla doctor`.
+async fn rebalances(coordinators: &Coordination, group_id: CompactString) -> DescribedGroup {
+    let command = Command::Rebalances(group_id.clone());
+    let rebalances = coordinators.of_group(&group_id, command, only!(Rebalances)).await;
+    DescribedGroup {
+        error_code: rebalances.as_ref().err().map_or(0, |error| error.code()),
+        ottla_rebalances: rebalances.unwrap_or_default(),
+        group_id,
+        ..DescribedGroup::default()
     }
 }

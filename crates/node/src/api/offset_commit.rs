@@ -5,6 +5,7 @@
 //! succeed for some partitions and fail for others.
 
 use crate::api_common::rows::Rows;
+use crate::events;
 use crate::services::{Coordination, Metadata, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
@@ -57,9 +58,8 @@ pub async fn handle(
     }
     if !request.topics.is_empty() {
         let request = Arc::new(request);
-        let command = Command::Commit(cx.client(), request.clone());
-        let outcome = coordinators.of_group(&request.group_id, command, only!(Commit)).await;
-        let response = answer_to_commit(&metadata.config(), &request, outcome.flatten());
+        let outcome = commit(cx, coordinators, &request).await;
+        let response = answer_to_commit(&metadata.config(), &request, outcome);
         // If nothing was refused before, the coordinator's response is complete. Otherwise both are merged into one row
         // per topic.
         if answered.is_empty() {
@@ -72,6 +72,26 @@ pub async fn handle(
         topics: answered.into_vec(),
         ..OffsetCommitResponse::default()
     }
+}
+
+async fn commit(
+    cx: &Context,
+    coordinators: &Coordination,
+    request: &Arc<OffsetCommitRequest>,
+) -> Result<(), ErrorCode> {
+    let group = &request.group_id;
+    if request.generation_id_or_member_epoch >= 0 {
+        let command = Command::Commit(cx.client(), request.clone());
+        return coordinators.of_group(group, command, only!(Commit)).await?;
+    }
+    let command = Command::CommitFromOutside(cx.client(), request.clone());
+    let resets = coordinators
+        .of_group(group, command, only!(CommitFromOutside))
+        .await??;
+    if !resets.is_empty() {
+        events::groups::log_reset(&cx.actor(), group, &resets);
+    }
+    Ok(())
 }
 
 /// The partitions of a request that their topic does not have.

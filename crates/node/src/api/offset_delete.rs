@@ -4,6 +4,7 @@
 //! errors here, and the coordinator sees only the others.
 
 use crate::api_common::rows::Rows;
+use crate::events;
 use crate::services::{Coordination, Metadata, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
@@ -60,6 +61,11 @@ pub async fn handle(
         error_code: error.code(),
         ..OffsetDeleteResponse::default()
     });
+    let deleted = response.topics.iter().flat_map(|topic| {
+        let partitions = topic.partitions.iter().filter(|partition| partition.error_code == 0);
+        partitions.map(|partition| (topic.name.as_str(), partition.partition_index))
+    });
+    events::groups::log_deleted_offsets(&cx.actor(), &group, &Vec::from_iter(deleted));
     if response.error_code == 0 && !unknown.is_empty() {
         response.topics = with_unknown(response.topics, unknown);
     }

@@ -6,17 +6,22 @@
 use crate::coordinator::runtime::Linger;
 use crate::coordinator::topic::{Host, Topic, Tuning};
 use crate::coordinator::transactional::Within;
+use crate::events;
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::transactions::MarkerRequest;
-use ottla_decisions::group::{Command, CommittedOffset, DeletedTopics, Groups, Reply, Timer};
+use ottla_decisions::group::{Command, CommittedOffset, DeletedTopics, Event, GroupKind, Groups, Reply, Timer};
 use ottla_decisions::metadata::{Changes, Image, offsets_compression};
 use ottla_types::clock::milliseconds;
 use ottla_types::topics::CONSUMER_OFFSETS;
 use ottla_types::{ErrorCode, PartitionId};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// All group coordinators of this broker.
 pub struct GroupCoordinators {
     topic: Topic<Groups>,
+    /// The completed rebalances of each `GroupKind` since the start.
+    rebalances: Arc<[AtomicU64; GroupKind::ALL.len()]>,
 }
 
 impl GroupCoordinators {
@@ -34,8 +39,17 @@ impl GroupCoordinators {
             jobs: usize::try_from(jobs).unwrap_or(1),
             load_bytes: own.values().int("offsets.load.buffer.size").unsigned_abs(),
         };
+        let rebalances = Arc::new(GroupKind::ALL.map(|_| AtomicU64::new(0)));
+        let counters = rebalances.clone();
+        let report = move |event: Event| {
+            if let Event::Rebalanced(report) = &event {
+                counters[report.kind as usize].fetch_add(1, Ordering::Relaxed);
+            }
+            events::groups::log(&event);
+        };
         GroupCoordinators {
-            topic: Topic::new(CONSUMER_OFFSETS, Groups::new, host, tuning),
+            topic: Topic::new(CONSUMER_OFFSETS, Groups::new, host, tuning, report),
+            rebalances,
         }
     }
 
@@ -57,6 +71,15 @@ impl GroupCoordinators {
             offsets.extend(groups.committed_offsets(image).filter(is_own).take(max - offsets.len()));
         });
         offsets
+    }
+
+    /// Shows the groups of each coordinator that is loaded to `visit`, under the coordinator's lock.
+    pub fn inspect(&self, mut visit: impl FnMut(&Groups)) {
+        self.topic.coordinators.inspect_all(|_, groups| visit(groups));
+    }
+
+    pub fn completed_rebalances(&self, kind: GroupKind) -> u64 {
+        self.rebalances[kind as usize].load(Ordering::Relaxed)
     }
 
     /// Passes a command to the coordinator of a group, and returns the reply once it is committed. Fails with

@@ -38,6 +38,8 @@ pub struct CoordinatorFactory<M: Machine> {
     /// Creates an empty state machine. It is called again for each load.
     pub machine: Box<dyn Fn() -> M + Send + Sync>,
     pub world: MakeWorld<M>,
+    /// Logs an event. It runs under the coordinator's lock.
+    pub report: Box<dyn Fn(M::Event) + Send + Sync>,
     pub compression: Compression,
     pub linger: Linger,
     /// Maximum time that a reply waits for other replicas.
@@ -473,6 +475,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         if state.first_due().is_some_and(|due| next.is_none_or(|next| due < next)) {
             shard.timers_changed.notify_one();
         }
+        decision.events.into_iter().for_each(&self.maker.report);
         state.answer_in_order(decision.replies);
         decision.jobs.into_iter().for_each(|job| self.run_job(shard, job));
         begins

@@ -35,7 +35,13 @@ impl ShareCoordinators {
             load_bytes: int("share.coordinator.load.buffer.size").unsigned_abs(),
         };
         ShareCoordinators {
-            topic: Topic::new(SHARE_GROUP_STATE, ShareStates::default, host, tuning),
+            topic: Topic::new(
+                SHARE_GROUP_STATE,
+                ShareStates::default,
+                host,
+                tuning,
+                |never| match never {},
+            ),
             host: host.clone(),
         }
     }

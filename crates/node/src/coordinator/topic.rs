@@ -78,11 +78,13 @@ pub struct Topic<M: Machine> {
 
 impl<M: Machine<Record: Written>> Topic<M> {
     /// Runs a state machine from `machine` for each partition of the topic `name` that this broker comes to lead.
+    /// `report` gets their events.
     pub fn new(
         name: &'static str,
         machine: impl Fn() -> M + Send + Sync + 'static,
         host: &Host,
         tuning: Tuning,
+        report: impl Fn(M::Event) + Send + Sync + 'static,
     ) -> Topic<M>
     where
         M: Machine<World = CoordinatorInputs>,
@@ -91,6 +93,7 @@ impl<M: Machine<Record: Written>> Topic<M> {
         let maker = CoordinatorFactory {
             machine: Box::new(machine),
             world: Box::new(move |partition| of_world.world(partition)),
+            report: Box::new(report),
             compression: tuning.compression,
             linger: tuning.linger,
             time_limit: tuning.timeout,

@@ -6,6 +6,7 @@
 
 use crate::coordinator::runtime::Linger;
 use crate::coordinator::topic::{Host, Topic, Tuning};
+use crate::events;
 use crate::quorum::observer::Published;
 use compact_str::CompactString;
 use ottla_decisions::metadata;
@@ -63,7 +64,7 @@ impl TransactionCoordinators {
             }
         };
         TransactionCoordinators {
-            topic: Topic::new(TRANSACTION_STATE, machine, host, tuning),
+            topic: Topic::new(TRANSACTION_STATE, machine, host, tuning, events::transactions::log),
             needs_endings,
             published: host.published.clone(),
             holds_back: AtomicBool::new(false),

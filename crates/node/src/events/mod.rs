@@ -4,7 +4,9 @@
 //! all values are fields. The first field names the subject, because a summary of similar lines lists those.
 
 pub(crate) mod controller;
+pub(crate) mod groups;
 pub(crate) mod partitions;
+pub(crate) mod transactions;
 
 /// Logs an administrative change. It takes an `Option<&Actor>`, the message, and fields as `tracing::info!` does.
 macro_rules! admin {
@@ -24,3 +26,14 @@ macro_rules! admin {
     }};
 }
 pub(crate) use admin;
+
+/// Names the first few items, and counts the rest.
+fn listed(items: impl IntoIterator<Item: std::fmt::Display>, separator: &str) -> String {
+    const MAX_NAMED: usize = 10;
+    let mut items = items.into_iter();
+    let named = Vec::from_iter(items.by_ref().take(MAX_NAMED).map(|item| item.to_string())).join(separator);
+    match items.count() {
+        0 => named,
+        more => format!("{named} and {more} more"),
+    }
+}

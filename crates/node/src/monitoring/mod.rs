@@ -12,6 +12,7 @@ mod broker;
 mod clients;
 mod controller;
 mod exposition;
+mod group_states;
 mod groups;
 mod high_watermarks;
 mod log_dirs;
@@ -183,6 +184,7 @@ async fn metrics(node: Arc<MonitoredNode>) -> Response {
             log_dirs::write(&node.services, &mut exposition);
             replication::write(&node.services, &mut exposition);
             transactions::write(&node.services, &mut exposition);
+            group_states::write(&node, &mut exposition);
             share_groups::write(&share_groups, &mut exposition);
             tier::write(&node, &mut exposition);
             if node.services.metadata.config().has_exporter_metrics {

@@ -47,6 +47,7 @@ impl Context {
             id: self.client_id.clone().unwrap_or_default(),
             // The leading slash is how Java prints an address, and so how Kafka's tools show the host of a member.
             host: format_compact!("/{}", self.peer.address.ip()),
+            port: self.peer.address.port(),
             visible: match &self.access {
                 None => VisibleTopics::default(),
                 Some(access) => {

@@ -2,7 +2,7 @@
 
 import { get } from './api.js'
 import { bar, card, link, make, search, styled, update } from './elements.js'
-import { age, number } from './format.js'
+import { age, count, number, time } from './format.js'
 import { deleteGroupButton, resetOffsetsButton } from './group-changes.js'
 import { lag, lagCards } from './lag.js'
 import { Table, numberColumn } from './table.js'
@@ -63,6 +63,7 @@ export function groupView(id = '') {
     numberColumn('Redeliveries', row => row.redeliveries, 'optional'),
     ...offsets.columns.slice(-2),
   ], { empty: 'The group has no offsets.', sortBy: 'Lag' })
+  const rebalances = rebalancesTable()
   const offsetsPlace = make('div', {}, offsets.element)
 
   async function refresh() {
@@ -75,6 +76,7 @@ export function groupView(id = '') {
       card('Protocol', summary.type), card('Coordinator', `Broker ${summary.coordinator}`),
     ])
     members.show(group.members)
+    rebalances.show(group.rebalances)
     const table = summary.type === 'share' ? shared : offsets
     table.show(group.offsets)
     if (offsetsPlace.firstChild !== table.element) offsetsPlace.replaceChildren(table.element)
@@ -82,8 +84,28 @@ export function groupView(id = '') {
   }
 
   const title = bar(make('h2', {}, id), resetOffsetsButton(id, refresh), deleteGroupButton(id))
-  const element = make('div', {}, title, cards, charts, make('h3', {}, 'Members'), members.element, make('h3', {}, 'Offsets'), offsetsPlace)
+  const element = make('div', {}, title, cards, charts, make('h3', {}, 'Members'), members.element, make('h3', {}, 'Offsets'), offsetsPlace,
+    make('h3', {}, 'Last rebalances'), make('div', { id: 'rebalances' }, rebalances.element))
   return { element, refresh }
+}
+
+function rebalancesTable() {
+  const duration = row => row.isComplete ? age(row.durationMs) : styled('warning', `${age(row.durationMs)} so far`)
+  return new Table([
+    { title: 'Began', value: row => row.began, cell: row => time(row.began).slice(0, -4), style: 'word optional', descending: true },
+    { title: 'Reason and member', value: row => row.causes[0]?.reason, cell: causes },
+    { ...numberColumn('Duration', row => row.durationMs), cell: duration },
+    numberColumn('Members', row => row.members, 'optional'),
+    numberColumn('Epoch', row => row.epoch, 'optional'),
+  ], { empty: 'The coordinator remembers no rebalance of this group.' })
+}
+
+function causes({ causes, otherCauses }) {
+  const one = ({ reason, clientReason, timeoutMs, member, instance, client, host }) => make('div', {},
+    styled(timeoutMs ? 'warning' : '', reason, timeoutMs > 0 && ` (${age(timeoutMs)})`),
+    member && [': ', make('b', {}, instance || client), host && ` at ${host}`],
+    make('div', { class: 'soft' }, member, clientReason && ` “${clientReason}”`))
+  return [causes.map(one), otherCauses > 0 && styled('soft', `and ${count(otherCauses, 'other change')}`)]
 }
 
 // Gives each partition its member, and each member the lag of its partitions.

@@ -128,7 +128,7 @@ fn partitions(assignment: &described::Assignment) -> BTreeSet<TopicPartition> {
 async fn describe_classic(client: &mut Client, id: &str, told: Option<&str>) -> Result<Group, DescribeGroupError> {
     let request = DescribeGroupsRequest {
         groups: vec![id.into()],
-        include_authorized_operations: false,
+        ..DescribeGroupsRequest::default()
     };
     let last = DescribeGroupsRequest::LAST_VERSION;
     let code = |answer: &DescribeGroupsResponse| answer.groups.first().map_or(0, |group| group.error_code);

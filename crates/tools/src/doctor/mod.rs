@@ -12,6 +12,7 @@ mod integrity;
 mod mirrors;
 mod partitions;
 mod quorum;
+mod rebalances;
 mod report;
 mod tiers;
 mod transactions;
@@ -97,12 +98,13 @@ pub fn run(arguments: &[OsString]) -> ExitCode {
 async fn examine(cluster: &Cluster, options: &ArgMatches) -> Vec<Finding> {
     let on_brokers = async {
         let (reachable, findings) = brokers::check(cluster).await;
-        let (disks, transactions, balance) = tokio::join!(
+        let (disks, transactions, balance, rebalances) = tokio::join!(
             disks::check(cluster, &reachable, number(options, "min-free-percent")),
             transactions::check(cluster, &reachable),
-            balance::check(cluster, &reachable)
+            balance::check(cluster, &reachable),
+            rebalances::check(cluster, &reachable)
         );
-        [findings, disks, transactions, balance].concat()
+        [findings, disks, transactions, balance, rebalances].concat()
     };
     let (quorum, on_brokers, partitions, mirrors) = tokio::join!(
         quorum::check(cluster),

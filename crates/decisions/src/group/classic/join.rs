@@ -5,7 +5,8 @@ use crate::group::classic::{
     ClassicGroup, ClassicGroupState, MAX_MEMBERS, answer_join, answer_sync, max_members, session,
 };
 use crate::group::context::CommandContext;
-use crate::group::{Client, Reply};
+use crate::group::rebalances::Reason;
+use crate::group::{Client, Event, Reply};
 use crate::machine::Ticket;
 use compact_str::{CompactString, format_compact};
 use ottla_messages::join_group_request::JoinGroupRequest;
@@ -168,7 +169,7 @@ impl ClassicGroup {
         }
         context.set_timer(session(&self.id, &id), NEW_MEMBER_TIMEOUT_MS);
         self.add(Member {
-            id,
+            id: id.clone(),
             instance: request.group_instance_id.clone(),
             client_id: client.id.clone(),
             client_host: client.host.clone(),
@@ -180,6 +181,7 @@ impl ClassicGroup {
             syncing: None,
             is_new: true,
         });
+        self.note_cause(context, Reason::Joined, &id);
         self.rebalance_or_complete(context);
     }
 
@@ -208,6 +210,10 @@ impl ClassicGroup {
             let response = self.joined(joining.waiting.version, id, leads);
             context.reply(joining.waiting.ticket, Reply::Join(response));
         } else {
+            if self.state != ClassicGroupState::PreparingRebalance {
+                let reason = self.reason_to_rejoin(&context.world.image, id, &joining.protocols);
+                self.note_cause(context, reason, id);
+            }
             self.update(context, id, joining);
             self.rebalance_or_complete(context);
         }
@@ -261,13 +267,19 @@ impl ClassicGroup {
         }
         let waiting = joining.waiting;
         self.update(context, id, joining);
+        if !self.is_settled() {
+            self.note_cause(context, Reason::Replaced, id);
+        }
         match self.state {
             // If the protocol that the group selected is still the best one, no rebalance is needed.
             ClassicGroupState::Stable => {
                 let holds = self.select_protocol() == self.protocol;
                 if holds && context.record_all([self.record()]).is_ok() {
+                    let event = Event::Replaced(self.id.clone(), self.member_summary(id));
+                    context.decision.events.push(event);
                     self.replaced(context, id, waiting, leader_before)
                 } else {
+                    self.note_cause(context, Reason::Replaced, id);
                     self.rebalance_or_complete(context)
                 }
             }

@@ -82,11 +82,16 @@ impl ClassicGroup {
         if id.is_empty() {
             // An administrator who removes a static member names only its instance id.
             let known = instance.and_then(|instance| self.instances.get(instance)).cloned();
-            self.remove(context, &known.ok_or(ErrorCode::UnknownMemberId)?);
+            let known = known.ok_or(ErrorCode::UnknownMemberId)?;
+            context.departure(&self.id, self.member_summary(&known));
+            self.remove(context, &known);
             return Ok(());
         }
         if !self.pending.contains(id) {
             self.check_member(id, instance)?;
+        }
+        if !self.is_empty() {
+            context.departure(&self.id, self.member_summary(id));
         }
         self.remove(context, id);
         Ok(())

@@ -14,6 +14,7 @@ pub mod member;
 mod rebalance;
 mod records;
 mod subscription;
+mod summary;
 mod sync;
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,7 @@ pub use leave::leave;
 
 use crate::group::classic::member::Member;
 use crate::group::context::CommandContext;
+use crate::group::rebalances::Reason;
 use crate::group::sorted::{SortedMap, SortedSet};
 use crate::group::{Reply, Timer};
 use compact_str::CompactString;
@@ -98,6 +100,8 @@ pub struct ClassicGroup {
     initial: Option<InitialDelay>,
     /// Topics that the members subscribe to; `None` if unknown.
     topics: Option<SortedSet<CompactString>>,
+    /// How many partitions these topics had at the last assignment. It only explains the next rebalance.
+    partitions: Option<usize>,
 }
 
 impl ClassicGroup {
@@ -118,6 +122,7 @@ impl ClassicGroup {
             supporters: SortedMap::default(),
             initial: None,
             topics: None,
+            partitions: None,
         }
     }
 
@@ -151,7 +156,9 @@ impl ClassicGroup {
         for member in self.members.values() {
             context.set_timer(session(&self.id, &member.id), member.session_timeout_ms);
         }
+        self.partitions = Some(self.count_partitions(&context.world.image));
         if self.members.len() > max_members(context) {
+            self.note_cause(context, Reason::GroupTooLarge, "");
             self.prepare_rebalance(context);
         }
     }

@@ -2,6 +2,7 @@
 
 use crate::group::classic::{ClassicGroup, ClassicGroupState, InitialDelay, answer_sync, session};
 use crate::group::context::CommandContext;
+use crate::group::rebalances::Reason;
 use crate::group::{Reply, Timer};
 use bytes::Bytes;
 use compact_str::CompactString;
@@ -95,7 +96,10 @@ impl ClassicGroup {
             .filter(|member| member.instance.is_none())
             .map(|member| member.id.clone())
             .collect();
-        left_behind.iter().for_each(|id| self.remove(context, id));
+        for id in &left_behind {
+            self.note_cause(context, Reason::RebalanceTimeout, id);
+            self.remove(context, id);
+        }
         if !self.members.is_empty() && !self.elect_leader() {
             // No member has rejoined, and all that remain are static. Their session timeouts decide when they are
             // removed; until then the group waits for them.
@@ -168,6 +172,7 @@ impl ClassicGroup {
         if self.members.get(id).is_none_or(|member| member.is_waiting()) {
             return;
         }
+        self.note_cause(context, Reason::SessionTimeout, id);
         self.remove(context, id);
         match self.state {
             ClassicGroupState::Stable | ClassicGroupState::CompletingRebalance => self.prepare_rebalance(context),
@@ -187,7 +192,10 @@ impl ClassicGroup {
             return;
         }
         let silent = std::mem::take(&mut self.unsynced);
-        silent.iter().for_each(|id| self.remove(context, id));
+        for id in silent.iter() {
+            self.note_cause(context, Reason::RebalanceTimeout, id);
+            self.remove(context, id);
+        }
         self.prepare_rebalance(context);
     }
 }

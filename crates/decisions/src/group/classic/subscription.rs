@@ -48,7 +48,7 @@ impl ClassicGroup {
 }
 
 /// Reads the fields of version 0. All later versions begin with them.
-fn topics_of(metadata: Bytes) -> Option<Vec<CompactString>> {
+pub(super) fn topics_of(metadata: Bytes) -> Option<Vec<CompactString>> {
     let mut reader = Reader::new(metadata);
     reader.i16().ok()?;
     let subscription = ConsumerProtocolSubscription::decode(&mut reader, 0).ok()?;

@@ -2,6 +2,7 @@
 
 use crate::group::classic::{ClassicGroup, ClassicGroupState, answer_sync, session};
 use crate::group::context::CommandContext;
+use crate::group::rebalances::Reason;
 use crate::group::{Reply, Timer};
 use crate::machine::Ticket;
 use bytes::Bytes;
@@ -69,6 +70,7 @@ impl ClassicGroup {
             return self.refuse_assignment(context);
         }
         self.enter(context, ClassicGroupState::Stable);
+        self.partitions = Some(self.count_partitions(&context.world.image));
         let waiting = self.members.values().filter(|member| member.syncing.is_some());
         let waiting: Vec<CompactString> = waiting.map(|member| member.id.clone()).collect();
         for id in waiting {
@@ -86,6 +88,11 @@ impl ClassicGroup {
             answer_sync(context, member, ErrorCode::UnknownServerError);
             context.set_timer(session(&self.id, &member.id), member.session_timeout_ms);
         }
+        self.note_cause(
+            context,
+            Reason::AssignmentTooLarge,
+            self.leader.as_deref().unwrap_or_default(),
+        );
         self.prepare_rebalance(context);
     }
 

@@ -29,6 +29,7 @@ mod regex;
 pub(crate) mod regex_resolution;
 mod resolve;
 mod settings;
+mod summary;
 pub(crate) mod target;
 #[cfg(test)]
 pub(crate) mod testing;

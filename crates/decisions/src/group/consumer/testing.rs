@@ -100,6 +100,7 @@ impl GroupHarness {
             version: self.version,
             id: "c".into(),
             host: "/127.0.0.1".into(),
+            port: 0,
             visible: VisibleTopics::default(),
         }
     }

@@ -112,6 +112,20 @@ impl<Held> MemberAssignment<Held> {
 }
 
 impl<Info, Held, Target> Membership<Member<Info, Held>, Target> {
+    pub fn is_settled(&self) -> bool {
+        matches!(self.state(), GroupState::Empty | GroupState::Stable)
+    }
+
+    /// A member that holds up a rebalance. One that waits for others to revoke their partitions comes last.
+    pub fn awaited_member(&self) -> Option<&Member<Info, Held>> {
+        let behind = self.members.values().filter(|member| !member.reached(self.epoch));
+        behind.min_by_key(|member| match member.standing.state {
+            MemberState::Unrevoked => 0,
+            MemberState::Stable | MemberState::Unknown => 1,
+            MemberState::Unreleased => 2,
+        })
+    }
+
     /// The state is not stored. It follows from the epochs of the group, the target and the members.
     pub fn state(&self) -> GroupState {
         if self.members.is_empty() {

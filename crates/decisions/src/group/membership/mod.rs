@@ -21,6 +21,7 @@ use crate::group::context::CommandContext;
 use crate::group::records::Record;
 use crate::group::size;
 use crate::group::sorted::SortedMap;
+use crate::group::summary::{GroupKind, GroupSummary};
 use compact_str::CompactString;
 use ottla_types::{ErrorCode, Timestamp};
 
@@ -70,6 +71,14 @@ impl<M, Target> Default for Membership<M, Target> {
 }
 
 impl<M, Target> Membership<M, Target> {
+    pub fn summary(&self, kind: GroupKind) -> GroupSummary {
+        GroupSummary {
+            kind,
+            epoch: self.epoch,
+            members: self.members.len(),
+        }
+    }
+
     /// Refuses a new member if the group has `max` members. `kind` is the group type for the error message.
     pub fn check_size(&self, kind: &str, member: &str, max: usize) -> Result<(), Refusal> {
         if self.members.len() < max || self.members.contains_key(member) {

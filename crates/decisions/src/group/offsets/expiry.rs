@@ -9,9 +9,10 @@ use crate::group::context::CommandContext;
 use crate::group::groups::Group;
 use crate::group::offsets::{ByTopic, Committed, tombstone};
 use crate::group::records::Record;
-use crate::group::{Groups, Timer};
+use crate::group::{Event, Groups, Timer};
 use compact_str::CompactString;
 use ottla_types::{PartitionId, Timestamp};
+use std::collections::BTreeMap;
 use std::ops::Bound;
 
 /// Maximum number of groups and offsets that one step looks at, so that other requests to this coordinator can run in
@@ -61,10 +62,17 @@ impl Groups {
             let group_itself = if are_all { group.tombstones() } else { Vec::new() };
             // Records that do not fit into the batch are written in the next step. Those of the group itself stay together, because
             // the next step would not find a group that is half deleted.
-            let mut offsets = keys
-                .into_iter()
-                .map(|(topic, partition)| tombstone(id, topic, partition));
-            if !offsets.all(|record| context.record_if_it_fits(record)) || context.record_all(group_itself).is_err() {
+            let fits = |(topic, partition): &&(&CompactString, PartitionId)| {
+                context.record_if_it_fits(tombstone(id, topic, *partition))
+            };
+            let written = keys.iter().take_while(fits).count();
+            let is_done = written == keys.len() && context.record_all(group_itself).is_ok();
+            keys.truncate(written);
+            context
+                .decision
+                .events
+                .extend(expiry_event(id, &keys, are_all && is_done));
+            if !is_done {
                 return self.go_on_later(context, Timer::Expiry(id.clone()));
             }
             if are_all {
@@ -120,6 +128,19 @@ impl Group {
 
 /// The topics and partitions of some offsets.
 type Keys<'a> = Vec<(&'a CompactString, PartitionId)>;
+
+/// A group that never had offsets ends without an event, because nothing is lost.
+fn expiry_event(group: &CompactString, keys: &Keys<'_>, is_group_deleted: bool) -> Option<Event> {
+    let mut topics = BTreeMap::new();
+    for (topic, _) in keys {
+        *topics.entry(CompactString::clone(topic)).or_default() += 1;
+    }
+    (!keys.is_empty()).then(|| Event::OffsetsExpired {
+        group: group.clone(),
+        topics,
+        is_group_deleted,
+    })
+}
 
 /// The expired offsets of topics that no member of a consumer group or a streams group reads.
 fn unread<'a>(

@@ -9,6 +9,7 @@ mod deleted_topics;
 mod expiry;
 mod fetch;
 mod pending;
+mod resets;
 #[cfg(test)]
 mod tests;
 mod transactional;
@@ -23,6 +24,7 @@ pub use fetch::CommittedOffset;
 use ottla_messages::offset_commit_key::OffsetCommitKey;
 use ottla_messages::offset_commit_value::OffsetCommitValue;
 use ottla_types::{PartitionId, ProducerId, Uuid};
+pub use resets::{Committers, OffsetReset};
 use std::collections::BTreeMap;
 
 /// Offsets are boxed, because most groups have only one or two, and a B-tree node reserves room for eleven.

@@ -10,6 +10,7 @@ mod apply;
 mod assignor;
 mod heartbeat;
 mod partitions;
+mod summary;
 #[cfg(test)]
 mod tests;
 
@@ -84,15 +85,15 @@ impl ShareGroup {
         self.membership.members.is_empty()
     }
 
-    fn state(&self) -> CompactString {
-        if self.is_empty() { "Empty" } else { "Stable" }.into()
+    pub(in crate::group) fn state(&self) -> &'static str {
+        if self.is_empty() { "Empty" } else { "Stable" }
     }
 
     pub(in crate::group) fn list(&self) -> ListedGroup {
         ListedGroup {
             group_id: self.id.clone(),
             protocol_type: SHARE.into(),
-            group_state: self.state(),
+            group_state: self.state().into(),
             group_type: SHARE.into(),
         }
     }
@@ -121,7 +122,7 @@ impl ShareGroup {
         });
         DescribedGroup {
             group_id: self.id.clone(),
-            group_state: self.state(),
+            group_state: self.state().into(),
             group_epoch: self.membership.epoch,
             assignment_epoch: self.membership.target_epoch,
             assignor_name: assignor::NAME.into(),

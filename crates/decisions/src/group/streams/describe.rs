@@ -17,7 +17,7 @@ use ottla_messages::streams_group_topology_value::TopicInfo;
 pub const NOT_READY: &str = "NotReady";
 
 impl StreamsGroup {
-    fn state(&self) -> &'static str {
+    pub(in crate::group) fn state(&self) -> &'static str {
         let ready_epoch = self.metadata.validated_topology_epoch;
         if self.is_empty() || (self.topology.as_ref()).is_some_and(|topology| topology.epoch == ready_epoch) {
             self.membership.state().name()

@@ -21,6 +21,7 @@ mod leave;
 mod reconcile;
 mod request;
 mod status;
+mod summary;
 mod target;
 mod task_offsets;
 mod tasks;

@@ -294,6 +294,8 @@ fn open_transactions_are_aborted_after_their_timeout_even_after_a_reload() {
         assert_eq!(driver.state("x"), "PrepareAbort");
         driver.settle();
         assert_eq!(driver.end("x", producer, COMMIT, 0), Err(ErrorCode::ProducerFenced));
+        let events = driver.events.iter().map(|event| (event.producer, event.timeout_ms));
+        assert_eq!(Vec::from_iter(events), [(producer, TIMEOUT_MS)]);
     }
     // A transaction that is already being committed does not time out.
     let (mut driver, producer) = ongoing(0);

@@ -68,6 +68,7 @@ impl Machine for Sum {
     type Record = Added;
     type Timer = i64;
     type World = ();
+    type Event = ();
 
     fn decide(&mut self, (): &(), ticket: Ticket, command: Ask) -> Decision<Sum> {
         match command {
@@ -151,6 +152,7 @@ impl Scene {
         let maker = CoordinatorFactory {
             machine: Box::new(Sum::default),
             world: Box::new(|_| ()),
+            report: Box::new(drop),
             compression: Compression::NONE,
             linger,
             time_limit: Duration::from_secs(1 << 20),

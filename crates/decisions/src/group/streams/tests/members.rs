@@ -245,3 +245,18 @@ fn only_an_empty_group_changes_between_the_classic_and_the_streams_protocol() {
         world.driver.reload();
     }
 }
+
+#[test]
+fn each_rebalance_is_reported_with_its_reason() {
+    let mut world = World::new(&[("t", 2)]);
+    world.send(join("a", stateless()));
+    world.driver.sleep(SESSION_MS);
+    let reported = world.driver.events.iter().map(|event| match event {
+        crate::group::Event::Rebalanced(report) => (report.rebalance.causes[0].reason.name(), report.rebalance.members),
+        other => panic!("{other:?}"),
+    });
+    assert_eq!(
+        Vec::from_iter(reported),
+        [("member joined", 1), ("session timed out", 0)]
+    );
+}

@@ -1,0 +1,280 @@
+//! Finds the members that make their groups rebalance again and again. Only Ottla's coordinators keep a history.
+//!
+//! Member ids change with each join, so a client is known by its instance id, or else by its client id and host.
+//! Several consumers may share these. So departures add up only along a chain, in which each member has joined after
+//! the one before it was gone. A rolling deployment makes chains of one.
+
+use crate::doctor::cluster::{Brokers, Cluster};
+use crate::doctor::report::Finding;
+use crate::shell_word;
+use ottla_client::client::failure::ClientError;
+use ottla_decisions::group::Reason;
+use ottla_messages::describe_groups_request::DescribeGroupsRequest;
+use ottla_messages::describe_groups_response::{GroupRebalance, RebalanceCause};
+use ottla_messages::list_groups_request::ListGroupsRequest;
+use ottla_messages::list_groups_response::ListedGroup;
+use std::collections::BTreeMap;
+
+const GROUPS_PER_REQUEST: usize = 2_000;
+/// Older timeouts do not count. With the default `max.poll.interval.ms`, each takes five minutes.
+const TIMEOUT_WINDOW_MS: i64 = 30 * 60_000;
+/// The same for what a member does on purpose.
+const WINDOW_MS: i64 = 10 * 60_000;
+const MIN_SLOW_POLLS: usize = 2;
+const MIN_DEPARTURES: usize = 3;
+const MIN_SUBSCRIPTIONS: usize = 5;
+
+/// What a client keeps doing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Habit {
+    PollsLate,
+    TimesOut,
+    Restarts,
+    Resubscribes,
+}
+
+/// What the history of a group says about one client.
+#[derive(Default)]
+struct Conduct<'a> {
+    slow_polls: usize,
+    /// The length of the longest chain of departures.
+    departures: usize,
+    session_timeouts: usize,
+    /// By member id: `departures` when the member joined.
+    arrivals: BTreeMap<&'a str, usize>,
+    /// By member id.
+    subscriptions: BTreeMap<&'a str, usize>,
+    poll_interval_ms: i32,
+    session_timeout_ms: i32,
+}
+
+pub async fn check(cluster: &Cluster, brokers: &Brokers) -> Vec<Finding> {
+    let mut found = BTreeMap::<Habit, (String, Vec<String>)>::new();
+    let examined = each_history(cluster, brokers, |group, history| {
+        for (habit, culprit) in culprits(history) {
+            let (_, affected) = found
+                .entry(habit)
+                .or_insert_with(|| (describe(cluster, group), Vec::new()));
+            affected.push(format!("{culprit} in group {}", group.group_id));
+        }
+    });
+    let failure = examined.await.err();
+    let skipped = failure.map(|failure| Finding::skipped("rebalances", "Describe on the groups", &failure));
+    let findings = found.into_iter().map(|(habit, (command, affected))| {
+        let (problem, advice) = habit.explained();
+        Finding::warning(problem, advice, command).affecting(affected)
+    });
+    findings.chain(skipped).collect()
+}
+
+/// The command that shows the members of a group.
+fn describe(cluster: &Cluster, group: &ListedGroup) -> String {
+    let tool = match group.group_type.as_str() {
+        "share" => "share-groups",
+        "streams" => "streams-groups",
+        _ => "consumer-groups",
+    };
+    cluster.command(
+        tool,
+        &format!("--describe --group {} --members", shell_word(&group.group_id)),
+    )
+}
+
+/// Visits the groups that the user may describe.
+async fn each_history(
+    cluster: &Cluster,
+    brokers: &Brokers,
+    mut visit: impl FnMut(&ListedGroup, &[GroupRebalance]),
+) -> Result<(), ClientError> {
+    let mut listed = BTreeMap::new();
+    for (broker, answer) in cluster.ask_each(brokers, |_| ListGroupsRequest::default()).await {
+        listed.insert(broker, answer?.groups);
+    }
+    let most = listed.values().map(Vec::len).max().unwrap_or(0);
+    for start in (0..most).step_by(GROUPS_PER_REQUEST) {
+        let next = |broker| {
+            listed
+                .get(&broker)
+                .into_iter()
+                .flatten()
+                .skip(start)
+                .take(GROUPS_PER_REQUEST)
+        };
+        let request = |broker| DescribeGroupsRequest {
+            groups: next(broker).map(|group| group.group_id.clone()).collect(),
+            ottla_only_rebalances: true,
+            ..DescribeGroupsRequest::default()
+        };
+        for (broker, answer) in cluster.ask_each(brokers, request).await {
+            let described = answer?.groups.into_iter();
+            let histories = BTreeMap::from_iter(described.map(|group| (group.group_id, group.ottla_rebalances)));
+            for group in next(broker) {
+                visit(group, histories.get(&group.group_id).map_or(&[], Vec::as_slice));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn culprits(history: &[GroupRebalance]) -> Vec<(Habit, String)> {
+    let mut clients = BTreeMap::<String, Conduct<'_>>::new();
+    for rebalance in history {
+        for cause in &rebalance.causes {
+            let name = if cause.instance_id.is_empty() {
+                format!("client {} at {}", cause.client_id, cause.client_host)
+            } else {
+                format!("instance {}", cause.instance_id)
+            };
+            clients.entry(name).or_default().add(rebalance, cause);
+        }
+    }
+    let culprits = clients.iter().filter_map(|(name, conduct)| {
+        let (habit, times, limit) = conduct.habit()?;
+        let limit = limit.filter(|(_, ms)| *ms > 0).map(|(key, ms)| format!(", {key}={ms}"));
+        Some((habit, format!("{name} ({times} times{})", limit.unwrap_or_default())))
+    });
+    culprits.collect()
+}
+
+impl<'a> Conduct<'a> {
+    fn add(&mut self, rebalance: &GroupRebalance, cause: &'a RebalanceCause) {
+        let is = |reason: Reason| cause.reason == reason.name();
+        let ended_ms_ago = rebalance.age_ms.saturating_sub(rebalance.duration_ms);
+        if ended_ms_ago > TIMEOUT_WINDOW_MS {
+            return;
+        }
+        let is_recent = ended_ms_ago <= WINDOW_MS;
+        let member = cause.member_id.as_str();
+        if is(Reason::Joined) || is(Reason::Returned) {
+            self.arrivals.insert(member, self.departures);
+        }
+        if is(Reason::PollTimeout) || is(Reason::RebalanceTimeout) || is(Reason::Returned) {
+            self.slow_polls += 1;
+            self.poll_interval_ms = cause.timeout_ms;
+        }
+        if is(Reason::SessionTimeout) {
+            self.session_timeouts += 1;
+            self.session_timeout_ms = cause.timeout_ms;
+        }
+        // A job that is alone in its group disturbs no other member when it ends.
+        if is(Reason::SessionTimeout) || (is(Reason::Left) && is_recent && rebalance.members > 0) {
+            let before = self.arrivals.get(member).copied().unwrap_or(0);
+            self.departures = self.departures.max(before + 1);
+        }
+        if is(Reason::SubscriptionChanged) && is_recent {
+            *self.subscriptions.entry(member).or_default() += 1;
+        }
+    }
+
+    /// The habit, how often it was seen, and the setting that the client has exceeded.
+    fn habit(&self) -> Option<(Habit, usize, Option<Setting>)> {
+        let subscriptions = self.subscriptions.values().copied().max().unwrap_or(0);
+        if self.slow_polls >= MIN_SLOW_POLLS {
+            Some((
+                Habit::PollsLate,
+                self.slow_polls,
+                Some(("max.poll.interval.ms", self.poll_interval_ms)),
+            ))
+        } else if self.departures >= MIN_DEPARTURES && self.session_timeouts * 2 >= self.departures {
+            Some((
+                Habit::TimesOut,
+                self.departures,
+                Some(("session.timeout.ms", self.session_timeout_ms)),
+            ))
+        } else if self.departures >= MIN_DEPARTURES {
+            Some((Habit::Restarts, self.departures, None))
+        } else {
+            (subscriptions >= MIN_SUBSCRIPTIONS).then_some((Habit::Resubscribes, subscriptions, None))
+        }
+    }
+}
+
+/// The key and the value of a client's config.
+type Setting = (&'static str, i32);
+
+impl Habit {
+    /// The problem and the advice.
+    fn explained(self) -> (&'static str, &'static str) {
+        match self {
+            Habit::PollsLate => (
+                "rebalances by slow members",
+                "They take too long between two polls. Raise their max.poll.interval.ms, or lower max.poll.records.",
+            ),
+            Habit::TimesOut => (
+                "rebalances by silent members",
+                "They crash, pause or lose their connection. Raise session.timeout.ms (with group.protocol=consumer, \
+                 the group's consumer.session.timeout.ms), and set group.instance.id.",
+            ),
+            Habit::Restarts => (
+                "rebalances by restarting members",
+                "They leave and join again. Keep the consumer open, or set group.instance.id so that a restart needs \
+                 no rebalance. If it keeps running, raise its max.poll.interval.ms.",
+            ),
+            Habit::Resubscribes => (
+                "rebalances by changing subscriptions",
+                "They keep subscribing to other topics. Subscribe once, or use assign() for topics that come and go.",
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each word is a rebalance: a sign for its reason, and the member id. All members share client id and host.
+    fn history(script: &str, age_ms: i64, members: i32) -> Vec<GroupRebalance> {
+        let rebalances = script.split(' ').map(|word| {
+            let (sign, member) = word.split_at(1);
+            let reason = match sign {
+                "+" => Reason::Joined,
+                "-" => Reason::Left,
+                "^" => Reason::Returned,
+                "!" => Reason::PollTimeout,
+                "?" => Reason::SessionTimeout,
+                _ => Reason::SubscriptionChanged,
+            };
+            let cause = RebalanceCause {
+                reason: reason.name().into(),
+                member_id: member.into(),
+                ..RebalanceCause::default()
+            };
+            GroupRebalance {
+                age_ms,
+                members,
+                causes: vec![cause],
+                ..GroupRebalance::default()
+            }
+        });
+        rebalances.collect()
+    }
+
+    #[test]
+    fn only_a_client_that_causes_rebalances_again_and_again_is_named() {
+        let restarts = "+a -a +b -b +c -c";
+        for (case, script, age_ms, members, expected) in [
+            ("a deployment", "+a +b +c -a +d -b +e -c +f", 0, 3, None),
+            ("a deployment that kills", "+a +b +c ?a +d ?b +e ?c +f", 0, 3, None),
+            ("and its rollback", "-a +d -b +e -c +f -d +g -e +h -f +i", 0, 3, None),
+            ("one slow poll", "+a !a +b", 0, 1, None),
+            ("slow polls", "+a !a +b !b", 0, 0, Some(Habit::PollsLate)),
+            (
+                "slow polls without a reason",
+                "+a -a ^b -b ^c",
+                0,
+                1,
+                Some(Habit::PollsLate),
+            ),
+            ("slow polls long ago", "+a !a +b !b", TIMEOUT_WINDOW_MS + 1, 1, None),
+            ("crashes", "+a ?a +b ?b +c ?c", 0, 0, Some(Habit::TimesOut)),
+            ("restarts", restarts, 0, 1, Some(Habit::Restarts)),
+            ("restarts a while ago", restarts, WINDOW_MS + 1, 1, None),
+            ("a job that runs alone", restarts, 0, 0, None),
+            ("all members find a new topic", "~a ~b ~c ~d ~e", 0, 5, None),
+            ("subscriptions", "~a ~a ~a ~a ~a", 0, 1, Some(Habit::Resubscribes)),
+        ] {
+            let found = culprits(&history(script, age_ms, members));
+            assert_eq!(found.first().map(|(habit, _)| *habit), expected, "{case}");
+        }
+    }
+}
