@@ -107,7 +107,7 @@ impl Count {
         self.last_left_out = Some(line);
     }
 
-    /// What was left out counts as written in the next window.
+    /// The lines that were left out count as written in the next window.
     fn summarize(&mut self, max_lines: usize) -> Option<Line> {
         let ended = std::mem::take(self);
         self.written = ended.left_out.min(max_lines);

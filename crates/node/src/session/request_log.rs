@@ -1,4 +1,4 @@
-//! What a node reports about single requests: their errors, and on demand a line for each of them.
+//! Reports the errors of requests, and on demand logs each request.
 //!
 //! Errors are counted for `/metrics`. Those that a healthy client does not get are also logged, once in a while for each
 //! client. Lines contain only what `Mention` has, so they have no records and no credentials.
@@ -75,7 +75,7 @@ struct Filter {
     slow: Option<Duration>,
 }
 
-/// What is kept of a request until its response is ready.
+/// The names and times of a request, which are kept until its response is ready.
 #[derive(Clone)]
 pub struct Report {
     log: Arc<RequestLog>,
