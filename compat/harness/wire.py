@@ -170,12 +170,12 @@ def encode_request(api, version, client=b"wire", /, **fields):
 
 
 class Connection:
-    """A connection to HOST:PORT. `tls` is an `ssl.SSLContext`."""
+    """A connection to HOST:PORT. `tls` is an `ssl.SSLContext`, and `source` an address of this machine."""
 
-    def __init__(self, address, tls=None, timeout=60, client_id="wire"):
+    def __init__(self, address, tls=None, timeout=60, client_id="wire", source=None):
         self.client_id = client_id.encode()
         host, port = address.rsplit(":", 1)
-        self.socket = socket.create_connection((host, int(port)), timeout=timeout)
+        self.socket = socket.create_connection((host, int(port)), timeout, source and (source, 0))
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if tls:
             self.socket = tls.wrap_socket(self.socket, server_hostname=host)

@@ -1,5 +1,6 @@
 """The log of a node: one line for each event, its levels, its limits, and the request log."""
 
+import functools
 import json
 import re
 
@@ -10,8 +11,10 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from harness import Cluster, Node, free_port, wait_for_value, wait_until
 from harness.batches import encode_batch
+from harness.settings import QUICK_GROUPS
 from harness.wire import Connection
 from support import slow
+from support.security import AUTHORIZER
 
 pytestmark = pytest.mark.needs("kcat")
 
@@ -205,6 +208,66 @@ def test_client_can_neither_flood_the_log_nor_forge_a_line(enter, format):
         assert json.loads(changes[0])["client_id"] == f"{forged}0"
     else:
         assert 'client_id="x\\" principal=User:admin\\n' in changes[0]
+
+
+def test_flood_of_changes_hides_neither_a_subject_nor_its_client(enter):
+    node = enter(Node(JSON))
+    names = [f"orders.customer-events.v1.{number:04}" for number in range(300)]
+    node.call("CreateTopics", 4, topics=[dict(name=name, num_partitions=1, replication_factor=1) for name in names])
+    for source, key in ("127.0.0.2", "flush.ms"), ("127.0.0.3", "flush.ms"), ("127.0.0.4", "retention.ms"):
+        config = dict(name=key, config_operation=0, value=source[-1])
+        with Connection(node.address, source=source) as connection:
+            resources = [dict(resource_type=2, resource_name=name, configs=[config]) for name in names]
+            connection.call("IncrementalAlterConfigs", 1, resources=resources)
+    node.stop()
+    changes = lines(node, address="127.0.0.4", key="retention.ms")
+    named = {name for line in changes for name in line.get("about", f"{line['topic']}:retention.ms").split(",")}
+    assert named == {f"{name}:retention.ms" for name in names} and len(changes) < 110
+
+
+def test_client_with_many_ids_and_groups_hides_no_other_address(enter):
+    node = enter(Node(JSON | QUICK_GROUPS | {"auto.create.topics.enable": "false"}))
+
+    def fail_and_rebalance(source, name):
+        with Connection(node.address, client_id=name, source=source) as connection:
+            connection.call("Metadata", 9, topics=[dict(name="missing")], allow_auto_topic_creation=False)
+            member = dict(group_id=name, member_id="m", rebalance_timeout_ms=1000, subscribed_topic_names=["t"])
+            join = functools.partial(connection.call, "ConsumerGroupHeartbeat", 1, topic_partitions=[], **member)
+            wait_for_value(lambda: join(member_epoch=0).error_code, 0)
+            connection.call("ConsumerGroupHeartbeat", 1, group_id=name, member_id="m", member_epoch=-1)
+
+    node.call("FindCoordinator", 1, key="any")
+    for number in range(260):
+        fail_and_rebalance("127.0.0.2", f"noisy-{number}")
+    # Only the ids of brokers go on with a number.
+    fail_and_rebalance("127.0.0.3", "broker-gateway")
+    only(node, message="Request failed", client_id="broker-gateway")
+    wait_until(lambda: lines(node, message="Group rebalanced", group="broker-gateway"))
+
+
+def test_refused_login_and_denied_name_are_logged_beyond_doubt(enter):
+    login = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_erin="right";'
+    settings = {"listeners": "SASL_PLAINTEXT://127.0.0.1:$port", "security.inter.broker.protocol": "SASL_PLAINTEXT"}
+    settings |= {"sasl.enabled.mechanisms": "PLAIN", "sasl.mechanism.inter.broker.protocol": "PLAIN"}
+    node = enter(Node(settings | AUTHORIZER | {"listener.name.sasl_plaintext.plain.sasl.jaas.config": login}, flags=""))
+    for password in SECRET, "right":
+        with Connection(node.address, client_id="shop") as connection:
+            connection.call("SaslHandshake", 1, mechanism="PLAIN")
+            if not connection.call("SaslAuthenticate", 1, auth_bytes=f"\0erin\0{password}".encode()).error_code:
+                connection.call("DescribeGroups", 0, groups=["x principal=User:alice"])
+    node.wait_for_log(r"Failed authentication .* user=erin client_id=shop\n")
+    node.wait_for_log('resource = Group:LITERAL:"x principal=User:alice" for request')
+    assert SECRET not in node.log()
+
+
+def test_abort_by_hand_is_logged(enter):
+    node = enter(Node(JSON | {"transaction.partition.verification.enable": "false"}))
+    node.create_topic("t")
+    batch = encode_batch([(None, b"x")], 7777, 0, 0, is_transactional=True)
+    data = [dict(name="t", partition_data=[dict(index=0, records=batch)])]
+    node.call("Produce", 3, transactional_id="unknown", acks=-1, timeout_ms=50_000, topic_data=data)
+    node.tool("transactions abort --topic t --partition 0 --start-offset 0")
+    only(node, message="Transaction ended by hand", topic="t", producer_id=7777, principal="User:ANONYMOUS")
 
 
 @pytest.mark.parametrize(

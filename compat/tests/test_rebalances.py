@@ -13,6 +13,7 @@ from confluent_kafka.admin import AdminClient
 
 from harness import KAFKA, Cluster, Node, wait_until
 from harness.settings import QUICK_GROUPS, SHORT_GROUP_SESSIONS
+from harness.wire import Connection
 from support.groups import join
 from support.page import HOSTILE, assert_renders_well
 
@@ -114,6 +115,20 @@ def test_slow_consumer_of_librdkafka_is_named(broker, enter):
         wait_for_line(broker, "Group rebalanced", 2, group=protocol, kind=protocol, reason=RETURNED, client_id="slow")
     assert_doctor_names_slow_members(broker)
     assert int(metrics(broker)['ottla_group_rebalances_total{group="consumer"}']) >= 3
+
+
+def test_share_consumer_that_subscribes_again_is_not_called_slow(broker, enter):
+    connection = enter(Connection(broker.address))
+    broker.call("FindCoordinator", 1, key="workers")
+
+    def heartbeat(epoch):
+        member = dict(group_id="workers", member_id="m", member_epoch=epoch, subscribed_topic_names=["orders"])
+        wait_until(lambda: connection.call("ShareGroupHeartbeat", 1, **member).error_code == 0)
+
+    for epoch in [0, -1] * 3:
+        heartbeat(epoch)
+    wait_for_line(broker, "Group rebalanced", group="workers")
+    assert not rebalance_findings(broker)
 
 
 @pytest.mark.needs("kafka")

@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 const WINDOW: Duration = Duration::from_secs(10);
 /// All causes together may have this many times the lines of one.
 const MAX_BUSY_CAUSES: usize = 2;
+/// The lines of further causes are written as they are, which needs no memory.
+const MAX_AUDITED_CAUSES: usize = 1_000;
 /// A summary names the subjects of its lines up to this length.
 const MAX_SUBJECT_BYTES: usize = 2_000;
 
@@ -20,6 +22,8 @@ pub struct Statement {
     pub id: usize,
     /// How many of its lines one cause may have in a window.
     pub max_lines: usize,
+    /// Whether its summaries must name every subject, and never mix causes. Its caller has to limit it then.
+    pub is_audited: bool,
 }
 
 /// The lines of the current window.
@@ -41,9 +45,9 @@ struct Count {
     written: usize,
     left_out: usize,
     last_left_out: Option<Line>,
-    /// The first field of each line that was left out.
     subjects: Vec<String>,
     subject_bytes: usize,
+    lacks_subjects: bool,
 }
 
 impl LogLimit {
@@ -54,11 +58,14 @@ impl LogLimit {
         }
     }
 
-    /// Returns the line if it is to be written now.
+    /// Returns the line if it is to be written now, or a summary that is full.
     pub fn admit(&mut self, now: Instant, statement: Statement, cause: u64, line: Line) -> Option<Line> {
         self.window_end.get_or_insert(now + WINDOW);
         let Counts { all, by_cause } = self.statements.entry(statement).or_default();
-        let has_room = all.written < MAX_BUSY_CAUSES * statement.max_lines;
+        if statement.is_audited && by_cause.len() >= MAX_AUDITED_CAUSES && !by_cause.contains_key(&cause) {
+            return Some(line);
+        }
+        let has_room = statement.is_audited || all.written < MAX_BUSY_CAUSES * statement.max_lines;
         if !has_room && !by_cause.contains_key(&cause) {
             all.leave_out(line);
             return None;
@@ -66,7 +73,8 @@ impl LogLimit {
         let own = by_cause.entry(cause).or_default();
         if !has_room || own.written >= statement.max_lines {
             own.leave_out(line);
-            return None;
+            let is_full = statement.is_audited && own.subject_bytes >= MAX_SUBJECT_BYTES;
+            return is_full.then(|| own.summarize_early())?;
         }
         own.written += 1;
         all.written += 1;
@@ -96,15 +104,22 @@ impl LogLimit {
 
 impl Count {
     fn leave_out(&mut self, line: Line) {
-        if let Some((_, Json::Text(subject) | Json::Number(subject))) = line.fields.first()
-            && self.subject_bytes < MAX_SUBJECT_BYTES
-            && !self.subjects.contains(subject)
-        {
-            self.subject_bytes += subject.len() + 1;
-            self.subjects.push(subject.clone());
+        if let Some(subject) = subject_of(&line).filter(|subject| !self.subjects.contains(subject)) {
+            self.lacks_subjects = self.subject_bytes >= MAX_SUBJECT_BYTES;
+            if !self.lacks_subjects {
+                self.subject_bytes += subject.len() + 1;
+                self.subjects.push(subject);
+            }
         }
         self.left_out += 1;
         self.last_left_out = Some(line);
+    }
+
+    fn summarize_early(&mut self) -> Option<Line> {
+        let written = self.written;
+        let summary = self.summarize(0);
+        self.written = written;
+        summary
     }
 
     /// The lines that were left out count as written in the next window.
@@ -120,15 +135,22 @@ impl Count {
             line.fields.push(("similar_lines", Json::number(ended.left_out)));
         }
         if ended.subjects.len() > 1 {
-            let rest = if ended.subject_bytes < MAX_SUBJECT_BYTES {
-                ""
-            } else {
-                ",..."
-            };
+            let rest = if ended.lacks_subjects { ",..." } else { "" };
             line.fields.push(("about", Json::Text(ended.subjects.join(",") + rest)));
         }
         Some(line)
     }
+}
+
+/// The first field, and the key if the line is about a config.
+fn subject_of(line: &Line) -> Option<String> {
+    let (_, Json::Text(first) | Json::Number(first)) = line.fields.first()? else {
+        return None;
+    };
+    Some(match line.fields.iter().find(|(name, _)| *name == "key") {
+        Some((_, Json::Text(key))) => format!("{first}:{key}"),
+        _ => first.clone(),
+    })
 }
 
 #[cfg(test)]
@@ -136,7 +158,11 @@ mod tests {
     use super::*;
     use tracing::Level;
 
-    const STATEMENT: Statement = Statement { id: 1, max_lines: 2 };
+    const STATEMENT: Statement = Statement {
+        id: 1,
+        max_lines: 2,
+        is_audited: false,
+    };
 
     /// Logs one line for each cause and topic, and returns all lines of the window without their time.
     fn window(limit: &mut LogLimit, lines: &[(u64, &str)]) -> Vec<String> {

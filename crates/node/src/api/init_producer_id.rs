@@ -92,7 +92,7 @@ async fn assign(
             address,
             client_id,
         } = cx.actor();
-        caused_by(&id, || {
+        caused_by((&principal, address), || {
             info!(target: TRANSACTIONS, transactional_id = %id, producer_id, epoch, principal, %address, %client_id,
                 "A new producer has taken over, and the previous one is fenced");
         });

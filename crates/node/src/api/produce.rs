@@ -70,14 +70,12 @@ pub async fn handle(
         Err(rejection) => return refuse_whole(cx, &request, &rejection),
     };
     let image = metadata.image();
-    let proofs = match transactional {
-        Transactional::No | Transactional::Several => Proofs::default(),
-        Transactional::One(..) => {
-            transactional::release_frame(coordinators, &mut request);
-            // Boxed, so that the futures of requests without transactions stay small.
-            Box::pin(Proofs::collect(cx, partitions, coordinators, &image, &request)).await
-        }
-    };
+    let mut proofs = Proofs::default();
+    if let Transactional::One(..) = transactional {
+        transactional::release_frame(coordinators, &mut request);
+        // Boxed, so that the futures of requests without transactions stay small.
+        proofs = Box::pin(Proofs::collect(cx, partitions, coordinators, &image, &request)).await;
+    }
     let mut appender = Appender {
         cx,
         partitions,

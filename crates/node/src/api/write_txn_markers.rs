@@ -5,6 +5,7 @@
 //! `coordinator/markers.rs` is the sending side.
 
 use crate::coordinator::marker_writer::denied;
+use crate::events::admin;
 use crate::replication::transactions::Proof;
 use crate::services::Coordination;
 use crate::session::context::Context;
@@ -21,10 +22,24 @@ pub async fn handle(
     // ClusterAction.
     let is_allowed =
         cx.would_allow(Operation::Alter, Resource::Cluster) || cx.allows(Operation::ClusterAction, Resource::Cluster);
-    if is_allowed {
-        cx.peer.exempt();
-        coordinators.markers.write(request, Proof::SentFromOutside).await
-    } else {
-        denied(&request)
+    if !is_allowed {
+        return denied(&request);
+    }
+    cx.peer.exempt();
+    let response = coordinators.markers.write(request, Proof::SentFromOutside).await;
+    if !cx.is_between_nodes() {
+        log_markers(cx, &response);
+    }
+    response
+}
+
+fn log_markers(cx: &Context, response: &WriteTxnMarkersResponse) {
+    for marker in &response.markers {
+        for topic in &marker.topics {
+            for written in topic.partitions.iter().filter(|partition| partition.error_code == 0) {
+                admin!(Some(&cx.actor()), "Transaction ended by hand", topic = %topic.name,
+                    partition = written.partition_index, producer_id = marker.producer_id);
+            }
+        }
     }
 }

@@ -4,7 +4,7 @@ use crate::events::partitions::Kind;
 use crate::events::{admin, partitions};
 use crate::logging::STATE;
 use ottla_decisions::auth::resource::{Operation, PatternType, Permission, ResourceType};
-use ottla_decisions::controller::events::{Actor, BrokerEvent, Event, PartitionEvent, Reason};
+use ottla_decisions::controller::events::{Actor, BrokerEvent, Event, PartitionEvent, Reason, Transition};
 use ottla_decisions::metadata::{Acl, QuotaEntity, ResourceKind};
 use ottla_system::locks::Mutex;
 use ottla_text::calendar;
@@ -106,26 +106,33 @@ fn log(event: Event, actor: Option<&Actor>) {
         Event::Feature { name, from, to } => admin!(actor, "Feature level changed", feature = %name, from, to),
         Event::ControllerUnregistered(controller) => admin!(actor, "Controller unregistered", controller),
         Event::Broker(broker, event) => log_broker(broker, event, actor),
-        Event::Partitions(event, reason, transitions) => {
-            let reason = explain(reason);
-            let (message, kind) = match event {
-                PartitionEvent::ReassignmentStarted => ("Reassignment started", Kind::Admin(actor)),
-                PartitionEvent::ReassignmentCancelled => ("Reassignment cancelled", Kind::Admin(actor)),
-                PartitionEvent::ReassignmentCompleted => ("Reassignment completed", Kind::Admin(actor)),
-                PartitionEvent::LeaderChanged if actor.is_some() => ("Leader changed", Kind::Admin(actor)),
-                PartitionEvent::LeaderChanged => ("Leader changed", Kind::Normal(&reason)),
-                PartitionEvent::LeaderElectedUncleanly => {
-                    if actor.is_some() {
-                        partitions::log("Unclean leader election requested", Kind::Admin(actor), &transitions);
-                    }
-                    ("Unclean leader election, records may be lost", Kind::Harmful(&reason))
-                }
-                PartitionEvent::LeaderLost => ("Partition has no leader", Kind::Harmful(&reason)),
-                PartitionEvent::IsrShrunk => ("ISR shrunk", Kind::Normal(&reason)),
-            };
-            partitions::log(message, kind, &transitions);
-        }
+        Event::Partitions(event, reason, transitions) => log_partitions(event, reason, &transitions, actor),
     }
+}
+
+fn log_partitions(
+    event: PartitionEvent,
+    reason: Reason,
+    transitions: &[Transition<Vec<NodeId>>],
+    actor: Option<&Actor>,
+) {
+    let reason = explain(reason);
+    let (message, kind) = match event {
+        PartitionEvent::ReassignmentStarted => ("Reassignment started", Kind::Admin(actor)),
+        PartitionEvent::ReassignmentCancelled => ("Reassignment cancelled", Kind::Admin(actor)),
+        PartitionEvent::ReassignmentCompleted => ("Reassignment completed", Kind::Admin(actor)),
+        PartitionEvent::LeaderChanged if actor.is_some() => ("Leader changed", Kind::Admin(actor)),
+        PartitionEvent::LeaderChanged => ("Leader changed", Kind::Normal(&reason)),
+        PartitionEvent::LeaderElectedUncleanly => {
+            if actor.is_some() {
+                partitions::log("Unclean leader election requested", Kind::Admin(actor), transitions);
+            }
+            ("Unclean leader election, records may be lost", Kind::Harmful(&reason))
+        }
+        PartitionEvent::LeaderLost => ("Partition has no leader", Kind::Harmful(&reason)),
+        PartitionEvent::IsrShrunk => ("ISR shrunk", Kind::Normal(&reason)),
+    };
+    partitions::log(message, kind, transitions);
 }
 
 fn log_acl(message: &str, acl: &Acl, actor: Option<&Actor>) {

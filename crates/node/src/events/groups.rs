@@ -13,7 +13,8 @@ use tracing::{Level, event, info};
 macro_rules! member_line {
     ($level:ident, $message:expr, $group:expr, [$($before:tt)*], $member:expr, $($after:tt)*) => {{
         let (group, member): (&str, &MemberSummary) = ($group, $member);
-        caused_by(group, || {
+        // A client can make up any number of groups.
+        caused_by(&member.host, || {
             event!(
                 target: GROUPS,
                 Level::$level,

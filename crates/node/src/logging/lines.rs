@@ -66,6 +66,11 @@ impl<S: Subscriber> Layer<S> for Lines {
                 ADMIN | AUTHORIZER | GROUPS => MAX_SIMILAR_CHANGES,
                 _ => MAX_SIMILAR_LINES,
             },
+            // Each of these changes has cost a record in the metadata log, and needs the rights of an administrator.
+            is_audited: line.target == ADMIN
+                && about
+                    .module_path()
+                    .is_some_and(|path| path.ends_with("events::controller")),
         };
         standard_error::write_limited(statement, line);
     }

@@ -10,7 +10,6 @@ use crate::net::budget::{Budget, DefaultBudgets, RequestKind, Share};
 use crate::net::buffers::{Buffers, SMALL};
 use crate::net::connection_limits::{Admission, Quotas};
 use crate::net::disconnect::Departure;
-use crate::net::listener::Refused;
 use crate::net::pending_responses::PendingResponses;
 use crate::net::responses::Responses;
 use crate::net::{overflow, send};
@@ -70,8 +69,6 @@ pub struct Connection {
     pub place: Admission,
     /// Whether the client has to authenticate with SASL.
     pub authenticates: bool,
-    /// Recently refused clients of the listener, so that each failure is logged only once.
-    pub refused: Arc<Refused>,
     /// Lets other clients run while this one sends without pause.
     pub turns: Arc<Turns>,
 }
@@ -296,13 +293,7 @@ impl Connection {
                     return Ok(None);
                 }
                 LoginStep::Refused(parts, reason) => {
-                    let peer = self.peer.address;
-                    let listener = &self.peer.listener;
-                    if self.refused.should_log(peer.ip(), reason.clone()) {
-                        warn!(%peer, %listener, "Failed authentication ({reason})")
-                    } else {
-                        debug!(%peer, %listener, "Failed authentication ({reason})")
-                    }
+                    self.log_refusal(&authentication, &reason);
                     self.count(failure);
                     let address = self.peer.address.ip();
                     let now = self.services.process.clock.uptime();
@@ -313,6 +304,18 @@ impl Connection {
                     return Ok(None);
                 }
             }
+        }
+    }
+
+    fn log_refusal(&self, login: &Authentication<'_>, reason: &str) {
+        let (peer, listener) = (self.peer.address, &self.peer.listener);
+        let user = Some(login.claimed.as_str()).filter(|user| !user.is_empty());
+        let client_id = login.client_id.as_deref();
+        let warnings = &self.services.process.warnings;
+        if warnings.admit(Instant::now(), peer.ip(), (reason, user)) {
+            warn!(%peer, %listener, user, client_id, "Failed authentication ({reason})")
+        } else {
+            debug!(%peer, %listener, user, client_id, "Failed authentication ({reason})")
         }
     }
 

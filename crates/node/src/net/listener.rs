@@ -115,7 +115,6 @@ async fn serve_connection(
         limits: listener.limits,
         place,
         authenticates: listener.authenticates,
-        refused: listener.refused.clone(),
         turns: listener.turns.clone(),
     };
     let open = &services.process.connections;

@@ -45,6 +45,16 @@ fn shortened(name: &str) -> String {
     }
 }
 
+/// Quotes a name that could pass for the rest of the line.
+fn unmistakable(name: &str) -> String {
+    let shown = shortened(name);
+    if name.contains(|letter: char| letter.is_whitespace() || letter == '"') {
+        format!("{shown:?}")
+    } else {
+        shown
+    }
+}
+
 /// Whether the client named a resource, or the broker filters a list.
 #[derive(Clone, Copy, PartialEq)]
 enum AccessKind {
@@ -91,7 +101,7 @@ impl Access {
                 if allows { "Allowed" } else { "Denied" },
                 self.requester.host,
                 resource.kind().audit_name(),
-                shortened(resource.name()),
+                unmistakable(resource.name()),
                 self.api,
             )
         };

@@ -12,6 +12,7 @@ use crate::session::outcome::{Outcome, encoded};
 use crate::session::peer::Peer;
 use crate::session::users::{UserDirectory, UserSources, mechanisms};
 use bytes::{Bytes, BytesMut};
+use compact_str::CompactString;
 use ottla_config::value::Value;
 use ottla_decisions::auth::sasl::{Denied, Mechanism, Proven, Server, Step};
 use ottla_messages::api_versions_request::ApiVersionsRequest;
@@ -102,6 +103,7 @@ pub struct Authentication<'a> {
     before: Option<Session>,
     /// The user for whom the client tries a password. Empty for other kinds of credentials.
     pub claimed: String,
+    pub client_id: Option<CompactString>,
 }
 
 impl<'a> Authentication<'a> {
@@ -114,6 +116,7 @@ impl<'a> Authentication<'a> {
             expected: Expected::VersionsOrMechanism,
             before,
             claimed: String::new(),
+            client_id: None,
         }
     }
 
@@ -130,6 +133,7 @@ impl<'a> Authentication<'a> {
         let Some(prefix) = Prefix::read(&frame) else {
             return refuse("a request without a whole header");
         };
+        self.client_id = header::client_id(&mut Reader::new(frame.clone()), false).unwrap_or_default();
         match (&self.expected, prefix.key) {
             (Expected::VersionsOrMechanism, ApiVersionsRequest::KEY) => self.versions(dispatch(frame).await),
             (Expected::VersionsOrMechanism | Expected::Mechanism, SaslHandshakeRequest::KEY) => {

@@ -22,16 +22,29 @@ struct Logged {
 }
 
 /// The warnings that are not to be repeated yet, the oldest first.
-#[derive(Default)]
-pub struct RecentWarnings(Mutex<VecDeque<Logged>>);
+pub struct RecentWarnings {
+    logged: Mutex<VecDeque<Logged>>,
+    max_per_source: usize,
+}
+
+impl Default for RecentWarnings {
+    fn default() -> RecentWarnings {
+        RecentWarnings::with_max_per_source(MAX_PER_SOURCE)
+    }
+}
 
 impl RecentWarnings {
+    pub fn with_max_per_source(max_per_source: usize) -> RecentWarnings {
+        let logged = Mutex::default();
+        RecentWarnings { logged, max_per_source }
+    }
+
     /// Whether the caller should log this warning now. `detail` tells the warnings of one source apart.
     pub fn admit(&self, now: Instant, source: impl Hash, detail: impl Hash) -> bool {
         let hasher = BuildHasherDefault::<DefaultHasher>::default();
         let source = hasher.hash_one(source);
         let detail = hasher.hash_one(detail);
-        let mut logged = self.0.lock();
+        let mut logged = self.logged.lock();
         while logged
             .front()
             .is_some_and(|old| now.duration_since(old.at) >= REPEAT_AFTER)
@@ -45,7 +58,7 @@ impl RecentWarnings {
                 .take_while(|old| now.duration_since(old.at) < WINDOW)
         };
         let is_due = window().count() < MAX_WARNINGS
-            && window().filter(|old| old.source == source).count() < MAX_PER_SOURCE
+            && window().filter(|old| old.source == source).count() < self.max_per_source
             && !logged.iter().any(|old| (old.source, old.detail) == (source, detail));
         if is_due {
             logged.push_back(Logged {

@@ -18,7 +18,7 @@ use ottla_system::Instant;
 use ottla_system::locks::Mutex;
 use ottla_system::standard_error::caused_by;
 use ottla_types::clock::milliseconds;
-use ottla_types::{ErrorCode, Uuid};
+use ottla_types::{ErrorCode, NodeId, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,6 +27,8 @@ use tracing::{Level, enabled, info};
 
 /// A line names this many topics of a request.
 const MAX_TOPICS: usize = 10;
+/// For one principal at one address. On a laptop, all applications share these.
+const MAX_FAILURES_PER_MINUTE: usize = 20;
 
 /// Errors that are part of the protocol, or only tell a client to ask again or elsewhere.
 const ROUTINE_ERRORS: &[ErrorCode] = &[
@@ -115,7 +117,7 @@ impl RequestLog {
             is_enabled: AtomicBool::new(false),
             filter: ArcSwap::default(),
             errors: Mutex::default(),
-            logged_errors: RecentWarnings::default(),
+            logged_errors: RecentWarnings::with_max_per_source(MAX_FAILURES_PER_MINUTE),
             published,
             name_of,
         };
@@ -278,12 +280,19 @@ impl Context {
         }
         let (principal, address) = (self.peer.principal.to_string(), self.peer.address.ip());
         let topics = log.names(&errors.topics);
-        let source = (&principal, address, &self.client_id);
-        let detail = (self.prefix.key, error, &topics, group, transactional_id);
+        let source = (&principal, address);
+        let detail = (
+            &self.client_id,
+            self.prefix.key,
+            error,
+            &topics,
+            group,
+            transactional_id,
+        );
         if !log.logged_errors.admit(Instant::now(), source, detail) {
             return;
         }
-        caused_by((&principal, address), || {
+        caused_by(source, || {
             info!(
                 error = error.name(),
                 api = (log.name_of)(self.prefix.key),
@@ -300,10 +309,11 @@ impl Context {
     }
 
     /// Brokers are known by their client ids, which are the same in Kafka. Requests from this process have no size.
-    fn is_between_nodes(&self) -> bool {
+    pub fn is_between_nodes(&self) -> bool {
         let client_id = self.client_id.as_deref().unwrap_or_default();
-        let is_broker =
-            client_id.starts_with("broker-") && self.would_allow(Operation::ClusterAction, Resource::Cluster);
+        let named = client_id.strip_prefix("broker-").and_then(|rest| rest.split_once('-'));
+        let is_broker = named.is_some_and(|(id, _)| id.parse::<NodeId>().is_ok())
+            && self.would_allow(Operation::ClusterAction, Resource::Cluster);
         self.peer.controller || is_broker || self.size == 0
     }
 }

@@ -29,6 +29,8 @@ const MIN_SUBSCRIPTIONS: usize = 5;
 enum Habit {
     PollsLate,
     TimesOut,
+    /// A static member does not leave when it is too slow, so that looks like a crash.
+    TimesOutAsStaticMember,
     Restarts,
     Resubscribes,
 }
@@ -36,6 +38,7 @@ enum Habit {
 /// What the history of a group says about one client.
 #[derive(Default)]
 struct Conduct<'a> {
+    is_static: bool,
     slow_polls: usize,
     /// The length of the longest chain of departures.
     departures: usize,
@@ -145,6 +148,7 @@ impl<'a> Conduct<'a> {
         }
         let is_recent = ended_ms_ago <= WINDOW_MS;
         let member = cause.member_id.as_str();
+        self.is_static = !cause.instance_id.is_empty();
         if is(Reason::Joined) || is(Reason::Returned) {
             self.arrivals.insert(member, self.departures);
         }
@@ -177,7 +181,11 @@ impl<'a> Conduct<'a> {
             ))
         } else if self.departures >= MIN_DEPARTURES && self.session_timeouts * 2 >= self.departures {
             Some((
-                Habit::TimesOut,
+                if self.is_static {
+                    Habit::TimesOutAsStaticMember
+                } else {
+                    Habit::TimesOut
+                },
                 self.departures,
                 Some(("session.timeout.ms", self.session_timeout_ms)),
             ))
@@ -204,6 +212,11 @@ impl Habit {
                 "rebalances by silent members",
                 "They crash, pause or lose their connection. Raise session.timeout.ms (with group.protocol=consumer, \
                  the group's consumer.session.timeout.ms), and set group.instance.id.",
+            ),
+            Habit::TimesOutAsStaticMember => (
+                "rebalances by silent static members",
+                "If they keep running, they take too long between two polls: raise their max.poll.interval.ms, or lower \
+                 max.poll.records. If they restart, raise their session timeout above the time that this takes.",
             ),
             Habit::Restarts => (
                 "rebalances by restarting members",
@@ -247,6 +260,16 @@ mod tests {
             }
         });
         rebalances.collect()
+    }
+
+    #[test]
+    fn a_static_member_that_times_out_may_be_slow() {
+        let mut history = history("+a ?a +b ?b +c ?c", 0, 1);
+        history
+            .iter_mut()
+            .for_each(|rebalance| rebalance.causes[0].instance_id = "one".into());
+        let (_, advice) = culprits(&history)[0].0.explained();
+        assert!(advice.contains("max.poll.interval.ms") && !advice.contains("group.instance.id"));
     }
 
     #[test]

@@ -100,7 +100,8 @@ impl Rebalances {
         // The interval begins with the last poll, which may be a little before the join.
         let min_stay_ms = i64::from(left.member.rebalance_timeout_ms) / 2;
         let has_stayed = arrival.is_none_or(|arrival| left.at - arrival.at >= min_stay_ms);
-        left.reason == Reason::Left && left.client_reason.is_empty() && has_stayed
+        // Members of share groups do not tell their interval.
+        left.reason == Reason::Left && left.client_reason.is_empty() && has_stayed && min_stay_ms > 0
     }
 
     fn add(&mut self, context: &mut CommandContext<'_>, group: &CompactString, mut cause: Cause) {
