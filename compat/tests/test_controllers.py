@@ -28,6 +28,17 @@ SETTINGS = {
 may_fail = contextlib.suppress(RuntimeError, subprocess.TimeoutExpired)
 
 
+def test_empty_node_joins_although_its_configuration_does_not_name_the_leader(enter):
+    cluster = enter(Cluster(3, 0))
+    leader, _ = wait_until_caught_up(cluster)
+    followers = ",".join(node.controller_address for node in cluster.controllers if node is not leader)
+    new = cluster.add_broker()
+    new.settings |= {"ottla.auto.format.enable": "true", "controller.quorum.bootstrap.servers": followers}
+    new.is_formatted = True
+    new.launch()
+    cluster.wait_until_serving(timeout=60)
+
+
 @pytest.mark.parametrize(
     ("controllers", "version", "faults"),
     [("ottla kafka ottla", KAFKA.version, 200), slow("ottla kafka ottla", "3.9.1", 20), slow(3, KAFKA.version, 6)],

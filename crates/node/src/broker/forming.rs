@@ -28,6 +28,8 @@ use tracing::warn;
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// Voters fetch less often than this node asks, so the answers of one round are too recent to compare with.
 const KEPT_ROUNDS: usize = 16;
+/// Answers may name further controllers, up to this number in all.
+const MAX_ASKED: usize = 32;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The least time between two log lines, and before the first one.
 const LOG_INTERVAL: Duration = Duration::from_secs(3);
@@ -49,11 +51,11 @@ pub async fn format_if_empty(
     let mut earlier = Vec::new();
     loop {
         let decision = tokio::select! {
-                   biased;
-                   decision = inquiry.await_decision(&mut earlier) => decision,
-                   never = inquiry.answer_others(sockets, process) => match never {},
-        () = certificates::await_change_before_start(config) => continue,
-               };
+            biased;
+            decision = inquiry.await_decision(&mut earlier) => decision,
+            never = inquiry.answer_others(sockets, process) => match never {},
+            () = certificates::await_change_before_start(config) => continue,
+        };
         if let Decision::Begin(voters) = decision {
             return Ok(automatic::format(config, None, Some(voters)).map(print_line)?);
         }
@@ -87,14 +89,21 @@ impl Inquiry<'_> {
 
     /// This node asks itself, too, because it cannot tell which address is its own. Joining needs only one answer.
     async fn ask_all(&self, earlier: &mut Vec<Answer>) -> Decision {
-        let (mut asking, mut answers) = (Tasks::new(), Vec::new());
-        for (index, address) in self.config.bootstrap_servers.iter().enumerate() {
-            answers.push((address.clone(), Err("it does not answer in time".to_owned())));
-            let answer = ask(ConnectionSecurity::to_controllers(self.config), address.clone());
-            asking.spawn(async move { (index, timeout(REQUEST_TIMEOUT, answer).await) });
-        }
-        while let Some(asked) = asking.join_next().await {
+        let (mut asking, mut answers) = (Tasks::new(), Vec::<Answer>::new());
+        let mut unasked = self.config.bootstrap_servers.clone();
+        loop {
+            for address in unasked.drain(..) {
+                let index = answers.len();
+                answers.push((address.clone(), Err("it does not answer in time".to_owned())));
+                let answer = ask(ConnectionSecurity::to_controllers(self.config), address);
+                asking.spawn(async move { (index, timeout(REQUEST_TIMEOUT, answer).await) });
+            }
+            let Some(asked) = asking.join_next().await else { break };
             if let Ok((index, Ok(answer))) = asked {
+                // Only the leader can tell that the quorum works, and it may be missing from the configuration.
+                let is_new = |address: &Address| answers.iter().all(|(known, _)| known != address);
+                let room = MAX_ASKED.saturating_sub(answers.len());
+                unasked.extend(answer.iter().flat_map(voter_addresses).filter(is_new).take(room));
                 answers[index].1 = answer.map_err(|error| error.to_string());
             }
             if let join @ Decision::Join { .. } = decide(self.own, &answers, earlier) {
@@ -134,6 +143,17 @@ impl Inquiry<'_> {
         };
         Arc::new(node).serve(socket).await
     }
+}
+
+fn voter_addresses(response: &DescribeClusterResponse) -> impl Iterator<Item = Address> {
+    let voters = response
+        .ottla_membership
+        .iter()
+        .flat_map(|membership| &membership.voters);
+    voters.map(|voter| Address {
+        host: voter.host.to_string(),
+        port: voter.port.into(),
+    })
 }
 
 async fn ask(security: ConnectionSecurity, address: Address) -> io::Result<DescribeClusterResponse> {
