@@ -16,6 +16,7 @@ require('./jest-failures.js')
 
 const program = path.join(__dirname, 'bin', `ottla-${process.arch}`)
 const READY = /^(?:Ottla node \d+ listens on|The cluster is ready:) (\S+?),?\s/m
+const PAGE = /^The page is at (\w+:\/\/[^/]+\/)/m
 // All brokers of a process get the same random seed, so that one number repeats the run.
 const randomSeed = randomInt(1_000_000)
 
@@ -26,6 +27,7 @@ class Broker extends Controls {
     super(/^The test controls are at (\S+)/m.exec(child.output)[1])
     Object.assign(this, { bootstrapServers, brokers: bootstrapServers.split(','), chaosSeed })
     this.schemaRegistryUrl = /^The schema registry is at (\S+)/m.exec(child.output)?.[1]
+    this.pageUrl = PAGE.exec(child.output)[1]
     this.#child = child
     if (chaosSeed === undefined) return
     process.stderr.write(`Ottla: chaos is on, with seed ${chaosSeed}\n`)
@@ -68,7 +70,7 @@ class Child {
       this.process.stdout.on('data', data => {
         this.output = (this.output + data).slice(-100_000)
         const found = READY.exec(this.output)
-        if (found) resolve(found[1])
+        if (found && PAGE.test(this.output)) resolve(found[1])
       })
       this.ended.then(() => resolve(undefined))
     })
@@ -110,7 +112,8 @@ function commandLine({ topics = [], brokers = 1, fixture, fixturesDir = '.', sch
   if (!Array.isArray(topics)) throw new TypeError("topics must be an array, such as ['orders:6']")
   const wanted = brokers === 1 ? { listeners: 'PLAINTEXT://127.0.0.1:0', ...settings } : settings
   return [
-    ...(brokers === 1 ? [] : ['cluster', `--brokers=${brokers}`, '--port=0', '--http=127.0.0.1:0']),
+    ...(brokers === 1 ? [] : ['cluster', `--brokers=${brokers}`, '--port=0']),
+    `--http=${settings['ottla.http.listener'] ?? '127.0.0.1:0'}`,
     // The broker ends with its input, so also when this process is killed.
     '--memory', '--until-input-ends', '--test-controls=127.0.0.1:0',
     `--fixtures-dir=${path.resolve(fixturesDir)}`,

@@ -8,6 +8,7 @@ module.exports = async (_, project) => {
   globalThis.__ottla = broker
   process.env.KAFKA_BOOTSTRAP_SERVERS = broker.bootstrapServers
   process.env.OTTLA_CONTROLS_URL = broker.controlsUrl
+  process.env.OTTLA_PAGE_URL = broker.pageUrl
   process.env.OTTLA_JEST_LOG = broker.shareLog()
   if (broker.schemaRegistryUrl) process.env.SCHEMA_REGISTRY_URL = broker.schemaRegistryUrl
   // Brokers that the workers start get the same seed.

@@ -129,6 +129,13 @@ test('the schema registry is off, unless the option or a setting turns it on', a
   assert.match((await started(t, { 'ottla.schema.registry.listeners': '127.0.0.1:0' })).schemaRegistryUrl, /^http:/)
 })
 
+test('the page shows the topics after a reset', async t => {
+  for (const broker of [await started(t), await started(t, { brokers: 3 })]) {
+    await broker.reset()
+    assert.match(await (await fetch(`${broker.pageUrl}api/cluster`)).text(), /my_orders/)
+  }
+})
+
 test('calls avoid the global agent, which may use a proxy', async t => {
   const broker = await started(t)
   t.mock.method(http.globalAgent, 'addRequest', () => assert.fail('the global agent was used'))

@@ -28,6 +28,7 @@ __all__ = ["Broker", "Controls", "OttlaError", "Rule", "WaitTimeout"]
 PROGRAM = pathlib.Path(__file__).with_name("ottla")
 _CONTROLS = re.compile(r"The test controls are at (\S+)")
 _REGISTRY = re.compile(r"The schema registry is at (\S+)")
+_PAGE = re.compile(r"The page is at (\w+://[^/]+/)")
 _READY = re.compile(r"(?:Ottla node \d+ listens on|The cluster is ready:) (\S+?),?\s")
 _UNKNOWN_KEYS = re.compile(r"unknown configuration keys are ignored: (.*)")
 
@@ -43,9 +44,12 @@ class Broker(Controls):
     schema_registry: True also starts a schema registry, at `schema_registry_url`. Without one, that is None.
     settings: keys of Kafka's server.properties, with underscores instead of dots: Broker(num_partitions=3).
         A key that has a dot is taken as it is, with its underscores.
+
+    Clients connect to `bootstrap_servers`, and `page_url` is the address of the web page.
     """
 
     bootstrap_servers: str
+    page_url: str
 
     def __init__(
         self,
@@ -82,21 +86,22 @@ class Broker(Controls):
             atexit.register(self.stop)
 
     def _await_start(self):
-        ready = None
+        ready = page = None
         for line in self._process.stdout:
             if found := _CONTROLS.match(line):
                 super().__init__(found[1])
             elif found := _REGISTRY.match(line):
                 self.schema_registry_url = found[1]
-            elif ready := _READY.match(line):
+            ready, page = ready or _READY.match(line), page or _PAGE.match(line)
+            if ready and page:
                 break
         log = self._log.warnings()
-        if not ready:
+        if not (ready and page):
             raise RuntimeError(log or "ottla did not start")
         # The broker only warns, as Kafka does. But a test with a mistyped option would prove nothing.
         if unknown := _UNKNOWN_KEYS.search(log):
             raise TypeError(f"Unknown options or broker settings: {unknown[1]}")
-        self.bootstrap_servers = ready[1]
+        self.bootstrap_servers, self.page_url = ready[1], page[1]
         self._log.watch(self.bootstrap_servers, self.controls_url)
 
     def warnings(self) -> str:
@@ -130,7 +135,8 @@ def _arguments(topics, brokers, fixture, seed, settings):
         arguments = []
         settings.setdefault("listeners", "PLAINTEXT://127.0.0.1:0")
     else:
-        arguments = ["cluster", f"--brokers={brokers}", "--port=0", "--http=127.0.0.1:0"]
+        arguments = ["cluster", f"--brokers={brokers}", "--port=0"]
+    arguments.append(f"--http={settings.get('ottla.http.listener', '127.0.0.1:0')}")
     # The broker ends when its standard input closes, so it also ends if this process is killed.
     arguments += ["--memory", "--until-input-ends", "--test-controls=127.0.0.1:0"]
     arguments += [f"--topic={topic}" for topic in topics]

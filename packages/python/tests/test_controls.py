@@ -1,6 +1,7 @@
 """Tests the options of `Broker`, the controls and the pytest plugin. The recipes in the manual test the rest."""
 
 import re
+import urllib.request
 from datetime import timedelta
 
 import pytest
@@ -184,6 +185,13 @@ def test_the_nodes_of_a_cluster_obey():
             assert [(node["state"], node["isolated"]) for node in cluster.cluster()["nodes"] if node["id"] == 3] == [
                 expected
             ]
+
+
+@pytest.mark.parametrize("brokers", [1, 3])
+def test_the_page_shows_the_topics_after_a_reset(brokers):
+    with Broker(brokers=brokers, topics=["orders"]) as broker:
+        broker.reset()
+        assert b"orders" in urllib.request.urlopen(f"{broker.page_url}api/cluster").read()
 
 
 def test_calls_ignore_proxies(ottla, monkeypatch):

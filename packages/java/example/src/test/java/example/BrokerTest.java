@@ -8,13 +8,17 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
 import java.net.Socket;
+import java.net.URI;
 import java.util.Map;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.common.serialization.StringSerializer;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 import ottla.junit.OttlaBroker;
 import ottla.junit.OttlaExtension;
+import ottla.junit.OttlaOptions;
 
 /** Uses the extension and the broker without Spring. */
 @ExtendWith(OttlaExtension.class)
@@ -37,6 +41,17 @@ class BrokerTest {
     void aFailedStartGivesTheReason() {
         var failure = assertThrows(IllegalStateException.class, () -> OttlaBroker.start(Map.of("num.partitions", "many")));
         assertTrue(failure.getMessage().contains("Invalid value many for configuration num.partitions"), failure.getMessage());
+    }
+
+    @ParameterizedTest
+    @ValueSource(ints = {1, 3})
+    void thePageShowsTheTopicsAfterAReset(int brokers) throws IOException {
+        try (var broker = OttlaBroker.start(new OttlaOptions().brokers(brokers).topics("orders"))) {
+            broker.reset();
+            try (var cluster = URI.create(broker.pageUrl() + "api/cluster").toURL().openStream()) {
+                assertTrue(new String(cluster.readAllBytes()).contains("orders"));
+            }
+        }
     }
 
     private static int partitionsOfANewTopic(OttlaBroker broker) {

@@ -46,6 +46,11 @@ class ShopTest {
     }
 
     @Test
+    void aPropertyHasTheAddressOfThePage(@Value("${ottla.page-url}") String url) {
+        assertEquals(shared.pageUrl(), url);
+    }
+
+    @Test
     void anUnknownPropertyIsRefused() {
         assertThrows(IllegalArgumentException.class, () -> SpringApplication.run(Object.class, "--ottla.enabled=true", "--ottla.topcs=a"));
     }

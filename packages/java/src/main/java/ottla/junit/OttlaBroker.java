@@ -25,26 +25,29 @@ import java.util.regex.Pattern;
  * }</pre>
  */
 public final class OttlaBroker extends OttlaControls implements AutoCloseable {
-    private static final Pattern CONTROLS = Pattern.compile("^The test controls are at (\\S+)");
-    private static final Pattern REGISTRY = Pattern.compile("^The schema registry is at (\\S+)");
-    private static final Pattern READY = Pattern.compile("^(?:Ottla node \\d+ listens on|The cluster is ready:) (\\S*[^\\s,])");
+    private static final Pattern CONTROLS = Pattern.compile("(?m)^The test controls are at (\\S+)");
+    private static final Pattern REGISTRY = Pattern.compile("(?m)^The schema registry is at (\\S+)");
+    private static final Pattern PAGE = Pattern.compile("(?m)^The page is at (\\w+://[^/]+/)");
+    private static final Pattern READY = Pattern.compile("(?m)^(?:Ottla node \\d+ listens on|The cluster is ready:) (\\S*[^\\s,])");
     private static final Pattern UNKNOWN_KEYS = Pattern.compile("unknown configuration keys are ignored: (.*)");
     private static final long SECONDS_TO_STOP = 30;
 
     private final Process process;
     private final Log log;
     private final String bootstrapServers;
+    private final String pageUrl;
     /** Null if the schema registry is off. */
     private final String schemaRegistryUrl;
     /** Null if chaos is off. */
     private Chaos chaos;
 
-    private OttlaBroker(Process process, Log log, String controlsUrl, String bootstrapServers, String schemaRegistryUrl) {
-        super(controlsUrl);
+    private OttlaBroker(Process process, Log log, String output) {
+        super(find(CONTROLS, output));
         this.process = process;
         this.log = log;
-        this.bootstrapServers = bootstrapServers;
-        this.schemaRegistryUrl = schemaRegistryUrl;
+        bootstrapServers = find(READY, output);
+        pageUrl = find(PAGE, output);
+        schemaRegistryUrl = find(REGISTRY, output);
     }
 
     /** Starts a broker with the default settings, and returns when clients can connect. */
@@ -84,27 +87,26 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
     }
 
     private static OttlaBroker awaitStart(Process process, Log log) throws IOException {
-        BufferedReader output = new BufferedReader(new InputStreamReader(process.getInputStream(), UTF_8));
-        String controlsUrl = null;
-        String schemaRegistryUrl = null;
-        for (String line = output.readLine(); line != null; line = output.readLine()) {
-            Matcher controls = CONTROLS.matcher(line);
-            Matcher registry = REGISTRY.matcher(line);
-            Matcher ready = READY.matcher(line);
-            if (controls.find()) {
-                controlsUrl = controls.group(1);
-            } else if (registry.find()) {
-                schemaRegistryUrl = registry.group(1);
-            } else if (ready.find()) {
+        BufferedReader lines = new BufferedReader(new InputStreamReader(process.getInputStream(), UTF_8));
+        StringBuilder output = new StringBuilder();
+        for (String line = lines.readLine(); line != null; line = lines.readLine()) {
+            output.append(line).append('\n');
+            if (find(READY, output) != null && find(PAGE, output) != null) {
                 refuseUnknownKeys(process, log);
-                String address = ready.group(1);
-                log.watch(address, controlsUrl);
-                return new OttlaBroker(process, log, controlsUrl, address, schemaRegistryUrl);
+                OttlaBroker broker = new OttlaBroker(process, log, output.toString());
+                log.watch(broker.bootstrapServers, broker.controlsUrl());
+                return broker;
             }
         }
         stop(process);
         log.close();
         throw new IllegalStateException("Ottla did not start: " + log.warnings());
+    }
+
+    /** Returns null if the output has no such line. */
+    private static String find(Pattern line, CharSequence output) {
+        Matcher found = line.matcher(output);
+        return found.find() ? found.group(1) : null;
     }
 
     /** The broker only warns, as Kafka does. But a test with a mistyped setting would prove nothing. */
@@ -120,6 +122,11 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
     /** Returns the value for {@code bootstrap.servers}, such as {@code 127.0.0.1:40123}. */
     public String bootstrapServers() {
         return bootstrapServers;
+    }
+
+    /** Returns the address of the web page, such as {@code http://127.0.0.1:40125/}. */
+    public String pageUrl() {
+        return pageUrl;
     }
 
     /**

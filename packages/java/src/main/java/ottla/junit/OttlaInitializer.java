@@ -27,7 +27,7 @@ public final class OttlaInitializer implements ApplicationContextInitializer<Con
     private static final String NAME = "ottlaBroker";
     private static final String PREFIX = "ottla.broker.";
     private static final Pattern KNOWN =
-            Pattern.compile("ottla\\.(broker\\..+|enabled|topics(\\[\\d+])?|brokers|fixture|chaos|bootstrap-servers|controls-url"
+            Pattern.compile("ottla\\.(broker\\..+|enabled|topics(\\[\\d+])?|brokers|fixture|chaos|bootstrap-servers|controls-url|page-url"
                     + "|schema-registry|schema-registry-url|fixtures-dir|clear-before-each)");
     /** A comma separates topics, except in {@code cleanup.policy=compact,delete}. */
     private static final String TOPIC_SEPARATOR = "\\s*,(?!(compact|delete)(:|,|$))\\s*";
@@ -43,6 +43,7 @@ public final class OttlaInitializer implements ApplicationContextInitializer<Con
         String address = broker.bootstrapServers();
         // These come first, so that a test never reaches the cluster that the application's own configuration names.
         Map<String, Object> addresses = new HashMap<>(Map.of("ottla.bootstrap-servers", address, "ottla.controls-url", broker.controlsUrl()));
+        addresses.put("ottla.page-url", broker.pageUrl());
         if (broker.hasSchemaRegistry()) {
             addresses.put("ottla.schema-registry-url", broker.schemaRegistryUrl());
         }
