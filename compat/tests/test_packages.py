@@ -155,6 +155,22 @@ def test_jest_shows_what_happened_during_a_failed_test_and_the_state_of_its_wait
         assert ("Exceeded timeout" in result.stderr) == (version == 29)
 
 
+@pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
+@pytest.mark.parametrize("version", [29, 30])
+def test_parallel_tests_of_jest_keep_their_records(packages, version):
+    install_npm(packages, f"jest@{version}")
+    shutil.copy("tests/jest/worker.js", "tests/jest/second-worker.js")
+
+    def jest(**config):
+        command = "node_modules/.bin/jest --no-cache --maxWorkers 2 --rootDir tests/jest --config"
+        return run(command, [json.dumps(config)], check=False, timeout=120).stderr
+
+    assert "Tests:       2 passed, 2 total" in jest(preset="ottla", testRegex="worker.js")
+    assert "add 'ottla/jest-worker.js'" in jest(globalSetup="ottla/jest-setup.js", testRegex="worker.js")
+    for preset in {}, {"preset": "ottla"}:
+        assert "Tests:       4 passed, 4 total" in jest(testRegex="concurrent.js", **preset)
+
+
 @full_builds
 def test_deb_and_archive_have_every_tool_under_kafkas_name(packages):
     architecture = run("dpkg --print-architecture").stdout.strip()
@@ -298,7 +314,7 @@ def write_recipes(suffix, directory="."):
 def install_python(*wheels):
     clients = [f"-r{COMPAT}/clients/{name}/requirements.txt" for name in ("kafka-python", "confluent-kafka-python")]
     run("python3 -m venv venv")
-    run("venv/bin/pip install pytest pytest-timeout", clients, wheels)
+    run("venv/bin/pip install pytest pytest-timeout pytest-xdist pytest-run-parallel", clients, wheels)
     shutil.copytree(SOURCES / "python/tests", "tests")
 
 

@@ -2,6 +2,7 @@
 'use strict'
 const http = require('node:http')
 const path = require('node:path')
+const { refuseIfShared } = require('./jest-concurrent.js')
 const { aroundCall } = require('./log.js')
 
 const DEFAULT_TIMEOUT_MS = 30_000
@@ -159,7 +160,8 @@ class Controls {
   async deleteSnapshot(name) { await this.call('DELETE', snapshotPath(name)) }
   chaos() { return this.call('GET', '/chaos') }
 
-  call(method, target, fields = {}) {
+  async call(method, target, fields = {}) {
+    refuseIfShared(this.controlsUrl, target)
     return aroundCall(this.controlsUrl, method, target, () => this.#call(method, target, fields))
   }
 

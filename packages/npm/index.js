@@ -10,6 +10,7 @@
 const { spawn } = require('node:child_process')
 const { randomInt } = require('node:crypto')
 const path = require('node:path')
+const { noteStart } = require('./jest-concurrent.js')
 const { Controls, OttlaError, Rule, WaitTimeout, fieldsOf } = require('./controls.js')
 const { LEVELS, Log } = require('./log.js')
 require('./jest-failures.js')
@@ -104,6 +105,7 @@ async function start(options) {
   }
   const broker = new Broker(child, bootstrapServers, seed)
   child.log.watch(bootstrapServers, broker.controlsUrl)
+  noteStart(broker.controlsUrl)
   child.keepParentAlive(false)
   return broker
 }

@@ -1,5 +1,5 @@
 // For Jest's `setupFilesAfterEnv`: adds the preset's broker to reports, and removes the rules that a test leaves
-// behind. Those of `beforeAll` stay until the end of the file, and those of other workers are not touched.
+// behind. Those of `beforeAll` stay until the end of the file.
 'use strict'
 const { Controls, clearedUrls, liveRules } = require('./controls.js')
 const { HOOK_TIMEOUT_MS, Log, beginTest } = require('./log.js')

@@ -4,10 +4,10 @@
 // global symbols: the event handlers since Jest 30, and before that only the state.
 'use strict'
 const { WaitTimeout, waits } = require('./controls.js')
+const { state } = require('./jest-concurrent.js')
 const { HOOK_TIMEOUT_MS, beginTest, collectLogs, enableReports, sectionsOfLogs } = require('./log.js')
 
 const handlers = globalThis[Symbol.for('EVENT_HANDLERS')]
-const state = globalThis[Object.getOwnPropertySymbols(globalThis).find(key => key.description === 'JEST_STATE_SYMBOL')]
 
 let isNewTest = false
 

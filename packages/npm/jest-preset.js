@@ -3,5 +3,6 @@
 module.exports = {
   globalSetup: require.resolve('./jest-setup.js'),
   globalTeardown: require.resolve('./jest-teardown.js'),
+  setupFiles: [require.resolve('./jest-worker.js')],
   setupFilesAfterEnv: [require.resolve('./jest-each.js')],
 }

@@ -1,16 +1,22 @@
-// For Jest's `globalSetup`: a broker for the whole run, at the address in KAFKA_BOOTSTRAP_SERVERS. `attach()` finds its
-// controls in OTTLA_CONTROLS_URL. The options of `start` come from `globals.ottla` in Jest's configuration.
+// For Jest's `globalSetup`: starts a broker for each worker, so that files that run in parallel never meet. The options
+// of `start` come from `globals.ottla` in Jest's configuration.
 'use strict'
 const { start } = require('./index.js')
 
-module.exports = async (_, project) => {
-  const broker = await start(project?.globals?.ottla)
-  globalThis.__ottla = broker
-  process.env.KAFKA_BOOTSTRAP_SERVERS = broker.bootstrapServers
-  process.env.OTTLA_CONTROLS_URL = broker.controlsUrl
-  process.env.OTTLA_PAGE_URL = broker.pageUrl
-  process.env.OTTLA_JEST_LOG = broker.shareLog()
-  if (broker.schemaRegistryUrl) process.env.SCHEMA_REGISTRY_URL = broker.schemaRegistryUrl
+module.exports = async (config, project) => {
+  const workers = config?.maxWorkers ?? 1
+  if (workers > 1 && !project.setupFiles.some(file => file.endsWith('jest-worker.js'))) {
+    throw new Error("Jest's workers would share a broker: add 'ottla/jest-worker.js' at the start of setupFiles")
+  }
+  const brokers = globalThis.__ottla = await Promise.all(Array.from({ length: workers }, () => start(project?.globals?.ottla)))
+  const variables = brokers.map(broker => ({
+    KAFKA_BOOTSTRAP_SERVERS: broker.bootstrapServers,
+    OTTLA_CONTROLS_URL: broker.controlsUrl,
+    OTTLA_PAGE_URL: broker.pageUrl,
+    OTTLA_JEST_LOG: broker.shareLog(),
+    ...(broker.schemaRegistryUrl && { SCHEMA_REGISTRY_URL: broker.schemaRegistryUrl }),
+  }))
+  Object.assign(process.env, variables[0], { OTTLA_JEST_WORKERS: JSON.stringify(variables) })
   // Brokers that the workers start get the same seed.
-  if (process.env.OTTLA_CHAOS && broker.chaosSeed !== undefined) process.env.OTTLA_CHAOS = broker.chaosSeed
+  if (process.env.OTTLA_CHAOS && brokers[0].chaosSeed !== undefined) process.env.OTTLA_CHAOS = brokers[0].chaosSeed
 }

@@ -1,3 +1,3 @@
 // For Jest's `globalTeardown`.
 'use strict'
-module.exports = () => globalThis.__ottla.stop()
+module.exports = () => Promise.all(globalThis.__ottla.map(broker => broker.stop()))

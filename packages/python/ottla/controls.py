@@ -10,7 +10,7 @@ import time
 import urllib.parse
 from typing import Any
 
-from ottla import _log
+from ottla import _log, _parallel
 
 Json = dict[str, Any]
 
@@ -221,7 +221,7 @@ class Controls:
 
     def call(self, method: str, path: str, /, **fields: Any) -> Json:
         """Makes any call of the API. The fields are the body of a POST, and otherwise the query."""
-        with _log.around_call(self.controls_url, method, path):
+        with _parallel.protect(self.controls_url, path), _log.around_call(self.controls_url, method, path):
             return self._send(method, path, fields)
 
     def _send(self, method, path, fields):

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from ottla import Broker, _chaos, _log, controls
+from ottla import Broker, _chaos, _log, _parallel, controls
 
 _FLAG = "--ottla-chaos"
 
@@ -49,8 +49,15 @@ def _remove_ottla_rules():
 
 
 @pytest.hookimpl(tryfirst=True)
-def pytest_runtest_setup():
+def pytest_runtest_setup(item):
+    _parallel.begin_test(item)
     _log.begin_test()
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_teardown(item):
+    yield
+    _parallel.end_test(item)
 
 
 @pytest.hookimpl(hookwrapper=True)

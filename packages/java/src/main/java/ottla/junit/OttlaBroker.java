@@ -11,6 +11,7 @@ import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
@@ -32,6 +33,8 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
     private static final Pattern UNKNOWN_KEYS = Pattern.compile("unknown configuration keys are ignored: (.*)");
     private static final long SECONDS_TO_STOP = 30;
 
+    /** Spring's tests that clear this broker hold this while they run. */
+    final Semaphore turn = new Semaphore(1, true);
     private final Process process;
     private final Log log;
     private final String bootstrapServers;

@@ -172,7 +172,11 @@ public class OttlaControls {
         return Duration.ofMillis(clock.number("advanced_ms"));
     }
 
-    /** Empties all topics, and ends all faults. Topics, schemas, groups and running clients stay. */
+    /**
+     * Empties all topics, and ends all faults. Topics, schemas, groups and running clients stay.
+     *
+     * @throws IllegalStateException if another test uses the broker at the same time, as do {@link #reset} and {@link #restore}
+     */
     public void clear() {
         call("POST", "/clear");
     }
@@ -210,7 +214,7 @@ public class OttlaControls {
 
     /** Makes any call of the API. The fields are the body of a POST, and otherwise the query. */
     public Reply call(String method, String path, Map<String, ?> fields) {
-        return Log.aroundCall(url, method, path, () -> exchange(method, path, fields));
+        return BrokerUser.protect(url, path, () -> Log.aroundCall(url, method, path, () -> exchange(method, path, fields)));
     }
 
     private Reply exchange(String method, String path, Map<String, ?> fields) {

@@ -1,9 +1,12 @@
 package ottla.junit;
 
-import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.Semaphore;
+import org.junit.jupiter.api.extension.AfterAllCallback;
 import org.junit.jupiter.api.extension.AfterEachCallback;
+import org.junit.jupiter.api.extension.BeforeAllCallback;
 import org.junit.jupiter.api.extension.BeforeEachCallback;
 import org.junit.jupiter.api.extension.ExtensionContext;
 import org.junit.jupiter.api.extension.ParameterContext;
@@ -16,9 +19,11 @@ import org.junit.jupiter.api.extension.ParameterResolver;
  * options share one broker until the JVM ends. The rules that a test adds are removed after it. A failure
  * gets the broker's warnings and events, and the errors of its clients, as a suppressed exception.
  */
-public final class OttlaExtension implements ParameterResolver, BeforeEachCallback, AfterEachCallback {
+public final class OttlaExtension implements ParameterResolver, BeforeAllCallback, BeforeEachCallback, AfterEachCallback, AfterAllCallback {
     /** The running brokers by their command line, and by their cleanup, so that it never takes the data of other tests. */
-    private static final Map<List<?>, OttlaBroker> SHARED = new HashMap<>();
+    private static final Map<List<?>, OttlaBroker> SHARED = new ConcurrentHashMap<>();
+    /** A test that clears or resets a shared broker holds its turn while it runs. */
+    private static final Map<List<?>, Semaphore> TURNS = new ConcurrentHashMap<>();
 
     private enum Cleanup { NONE, CLEAR, RESET }
 
@@ -43,12 +48,12 @@ public final class OttlaExtension implements ParameterResolver, BeforeEachCallba
         this.cleanup = cleanup;
     }
 
-    /** Returns an extension that gives each test empty topics. Clients keep working. Tests must not run in parallel. */
+    /** Returns an extension that gives each test empty topics. Clients keep working. Parallel tests take turns. */
     public OttlaExtension clearBeforeEach() {
         return new OttlaExtension(options, Cleanup.CLEAR);
     }
 
-    /** Returns an extension that resets its broker before each test. Such tests must not run in parallel. */
+    /** Returns an extension that resets its broker before each test. Parallel tests take turns. */
     public OttlaExtension resetBeforeEach() {
         return new OttlaExtension(options, Cleanup.RESET);
     }
@@ -56,14 +61,32 @@ public final class OttlaExtension implements ParameterResolver, BeforeEachCallba
     /** Returns the broker. It is started at the first call, and again if a test has closed it. */
     public OttlaBroker broker() {
         synchronized (SHARED) {
-            List<?> key = List.of(options.arguments(), cleanup);
-            return SHARED.compute(key, (same, known) -> known == null || known.hasStopped() ? OttlaBroker.start(options) : known);
+            return SHARED.compute(key(), (same, known) -> known == null || known.hasStopped() ? OttlaBroker.start(options) : known);
         }
+    }
+
+    private List<?> key() {
+        return List.of(options.arguments(), cleanup);
+    }
+
+    private boolean uses(String controlsUrl) {
+        OttlaBroker broker = SHARED.get(key());
+        return broker != null && broker.controlsUrl().equals(controlsUrl);
+    }
+
+    @Override
+    public void beforeAll(ExtensionContext context) {
+        // With a cleanup, a class has no records between its tests.
+        BrokerUser.begin(context.getRequiredTestClass(), null, url -> cleanup == Cleanup.NONE && uses(url));
     }
 
     @Override
     public void beforeEach(ExtensionContext context) {
-        RunningTest test = RunningTest.begin();
+        RunningTest test = RunningTest.begin(context.getRequiredTestMethod());
+        if (cleanup != Cleanup.NONE) {
+            test.awaitTurn(TURNS.computeIfAbsent(key(), same -> new Semaphore(1, true)));
+        }
+        BrokerUser.begin(context.getRequiredTestClass(), context.getRequiredTestMethod(), this::uses);
         if (cleanup == Cleanup.CLEAR) {
             test.clearBeforeAndAfter(broker());
         } else if (cleanup == Cleanup.RESET) {
@@ -73,7 +96,12 @@ public final class OttlaExtension implements ParameterResolver, BeforeEachCallba
 
     @Override
     public void afterEach(ExtensionContext context) {
-        RunningTest.end(context.getExecutionException().orElse(null));
+        RunningTest.end(context.getRequiredTestClass(), context.getRequiredTestMethod(), context.getExecutionException().orElse(null));
+    }
+
+    @Override
+    public void afterAll(ExtensionContext context) {
+        BrokerUser.end(context.getRequiredTestClass(), null);
     }
 
     @Override

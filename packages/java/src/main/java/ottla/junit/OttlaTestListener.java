@@ -1,6 +1,6 @@
 package ottla.junit;
 
-import org.springframework.context.ApplicationContext;
+import java.util.stream.Stream;
 import org.springframework.test.context.TestContext;
 import org.springframework.test.context.TestExecutionListener;
 
@@ -10,19 +10,43 @@ import org.springframework.test.context.TestExecutionListener;
  */
 public final class OttlaTestListener implements TestExecutionListener {
     @Override
+    public void beforeTestClass(TestContext context) {
+        BrokerUser.begin(context.getTestClass(), null, url -> uses(context, url) && !clearsBeforeEach(context));
+    }
+
+    @Override
     public void beforeTestMethod(TestContext context) {
-        RunningTest test = RunningTest.begin();
-        if (!context.hasApplicationContext()) {
-            return;
+        boolean clears = clearsBeforeEach(context);
+        RunningTest test = RunningTest.begin(context.getTestMethod());
+        if (clears) {
+            brokers(context).forEach(broker -> test.awaitTurn(broker.turn));
         }
-        ApplicationContext application = context.getApplicationContext();
-        if (application.getEnvironment().getProperty("ottla.clear-before-each", Boolean.class, false)) {
-            application.getBeanProvider(OttlaBroker.class).forEach(test::clearBeforeAndAfter);
+        BrokerUser.begin(context.getTestClass(), context.getTestMethod(), url -> uses(context, url));
+        if (clears) {
+            brokers(context).forEach(test::clearBeforeAndAfter);
         }
     }
 
     @Override
     public void afterTestMethod(TestContext context) {
-        RunningTest.end(context.getTestException());
+        RunningTest.end(context.getTestClass(), context.getTestMethod(), context.getTestException());
+    }
+
+    @Override
+    public void afterTestClass(TestContext context) {
+        BrokerUser.end(context.getTestClass(), null);
+    }
+
+    private static boolean clearsBeforeEach(TestContext context) {
+        return context.hasApplicationContext()
+                && context.getApplicationContext().getEnvironment().getProperty("ottla.clear-before-each", Boolean.class, false);
+    }
+
+    private static boolean uses(TestContext context, String controlsUrl) {
+        return brokers(context).anyMatch(broker -> broker.controlsUrl().equals(controlsUrl));
+    }
+
+    private static Stream<OttlaBroker> brokers(TestContext context) {
+        return context.hasApplicationContext() ? context.getApplicationContext().getBeanProvider(OttlaBroker.class).stream() : Stream.empty();
     }
 }
