@@ -10,6 +10,7 @@ import java.util.UUID;
 import java.util.concurrent.CyclicBarrier;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
 import java.util.stream.Stream;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
@@ -19,6 +20,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Nested;
@@ -101,9 +103,17 @@ class ParallelTest {
     }
 
     abstract static class KeepingRecords extends WithBroker {
+        private static final AtomicInteger RUNNING = new AtomicInteger();
+
         @RepeatedTest(6)
         void keepsItsRecord() throws Exception {
+            assertEquals(1, RUNNING.incrementAndGet());
             assertHasItsRecord(broker, write(broker));
+        }
+
+        @AfterEach
+        void end() {
+            RUNNING.set(0);
         }
     }
 
