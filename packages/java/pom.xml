@@ -22,11 +22,16 @@
     <maven.compiler.release>11</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
-  <!-- The user's project brings these in its own versions, and needs only one of them. -->
+  <!-- The user's project brings these in its own versions, and needs only those that it uses. -->
   <dependencies>
     <dependency><groupId>org.junit.jupiter</groupId><artifactId>junit-jupiter-api</artifactId><version>5.12.2</version><scope>provided</scope></dependency>
     <dependency><groupId>org.springframework</groupId><artifactId>spring-context</artifactId><version>5.3.39</version><scope>provided</scope></dependency>
     <dependency><groupId>org.springframework</groupId><artifactId>spring-test</artifactId><version>5.3.39</version><scope>provided</scope></dependency>
+    <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka-clients</artifactId><version>3.9.1</version><scope>provided</scope></dependency>
+    <dependency>
+      <groupId>org.springframework.kafka</groupId><artifactId>spring-kafka-test</artifactId><version>3.3.10</version><scope>provided</scope>
+      <exclusions><exclusion><groupId>*</groupId><artifactId>*</artifactId></exclusion></exclusions>
+    </dependency>
   </dependencies>
   <build>
     <plugins>

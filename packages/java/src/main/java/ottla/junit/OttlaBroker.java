@@ -78,7 +78,7 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
             try {
                 ProcessBuilder builder = new ProcessBuilder(command).redirectError(log.toFile());
                 builder.environment().merge("RUST_LOG", Log.LEVELS, (given, levels) -> levels + "," + given);
-                OttlaBroker broker = awaitStart(builder.start(), new Log(log));
+                OttlaBroker broker = awaitStart(builder.start(), new Log(log), options);
                 options.chaosSeed().ifPresent(seed -> broker.chaos = new Chaos(broker, seed));
                 return broker;
             } finally {
@@ -89,13 +89,15 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
         }
     }
 
-    private static OttlaBroker awaitStart(Process process, Log log) throws IOException {
+    private static OttlaBroker awaitStart(Process process, Log log, OttlaOptions options) throws IOException {
         BufferedReader lines = new BufferedReader(new InputStreamReader(process.getInputStream(), UTF_8));
         StringBuilder output = new StringBuilder();
         for (String line = lines.readLine(); line != null; line = lines.readLine()) {
             output.append(line).append('\n');
             if (find(READY, output) != null && find(PAGE, output) != null) {
-                refuseUnknownKeys(process, log);
+                if (!options.ignoresUnknownSettings()) {
+                    refuseUnknownKeys(process, log);
+                }
                 OttlaBroker broker = new OttlaBroker(process, log, output.toString());
                 log.watch(broker.bootstrapServers, broker.controlsUrl());
                 return broker;

@@ -4,6 +4,7 @@ import java.nio.file.Path;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.regex.Pattern;
+import org.springframework.beans.factory.DisposableBean;
 import org.springframework.beans.factory.support.DefaultSingletonBeanRegistry;
 import org.springframework.context.ApplicationContextInitializer;
 import org.springframework.context.ConfigurableApplicationContext;
@@ -21,7 +22,7 @@ import org.springframework.core.env.PropertySource;
  * <p>{@code ottla.topics}, {@code ottla.brokers}, {@code ottla.fixture}, {@code ottla.fixtures-dir} and
  * {@code ottla.chaos} are the {@link OttlaOptions}. {@code ottla.clear-before-each=true} gives each test empty topics.
  * {@code ottla.schema-registry=true} adds a schema registry, and sets {@code ottla.schema-registry-url} and the clients'
- * {@code schema.registry.url}.
+ * {@code schema.registry.url}. {@code ottla.page-url} is set to the address of the web page.
  */
 public final class OttlaInitializer implements ApplicationContextInitializer<ConfigurableApplicationContext> {
     private static final String NAME = "ottlaBroker";
@@ -35,39 +36,51 @@ public final class OttlaInitializer implements ApplicationContextInitializer<Con
     @Override
     public void initialize(ConfigurableApplicationContext context) {
         ConfigurableEnvironment environment = context.getEnvironment();
-        if (!environment.getProperty("ottla.enabled", Boolean.class, false) || environment.getPropertySources().contains(NAME)) {
+        if (!isEnabled(environment) || environment.getPropertySources().contains(NAME)) {
             return;
         }
-        Map<String, String> settings = settings(environment);
-        OttlaBroker broker = OttlaBroker.start(options(environment).settings(settings));
-        String address = broker.bootstrapServers();
+        OttlaOptions options = options(environment);
+        OttlaBroker broker = OttlaBroker.start(options);
+        register(context, broker, broker::close);
+        Map<String, Object> clients = new HashMap<>();
+        setForClients(clients, "bootstrap-servers", broker.bootstrapServers());
+        setForClients(clients, "properties.bootstrap.servers", broker.bootstrapServers());
+        // The broker has no TLS and no logins, unless the test gives it other listeners.
+        if (!options.sets("listeners")) {
+            setForClients(clients, "security.protocol", "PLAINTEXT");
+            setForClients(clients, "properties.security.protocol", "PLAINTEXT");
+        }
         // These come first, so that a test never reaches the cluster that the application's own configuration names.
-        Map<String, Object> addresses = new HashMap<>(Map.of("ottla.bootstrap-servers", address, "ottla.controls-url", broker.controlsUrl()));
-        addresses.put("ottla.page-url", broker.pageUrl());
-        if (broker.hasSchemaRegistry()) {
-            addresses.put("ottla.schema-registry-url", broker.schemaRegistryUrl());
-        }
-        for (String client : new String[] {"", "admin.", "consumer.", "producer.", "streams."}) {
-            String prefix = "spring.kafka." + client;
-            addresses.put(prefix + "bootstrap-servers", address);
-            addresses.put(prefix + "properties.bootstrap.servers", address);
-            if (broker.hasSchemaRegistry()) {
-                addresses.put(prefix + "properties.schema.registry.url", broker.schemaRegistryUrl());
-            }
-            // The broker has no TLS and no logins, unless the test gives it other listeners.
-            if (!settings.containsKey("listeners")) {
-                addresses.put(prefix + "security.protocol", "PLAINTEXT");
-                addresses.put(prefix + "properties.security.protocol", "PLAINTEXT");
-            }
-        }
-        environment.getPropertySources().addFirst(new MapPropertySource(NAME, addresses));
-        context.getBeanFactory().registerSingleton(NAME, broker);
-        // Beans are destroyed in reverse order, so the broker outlives its clients.
-        ((DefaultSingletonBeanRegistry) context.getBeanFactory()).registerDisposableBean(NAME, broker::close);
+        environment.getPropertySources().addFirst(new MapPropertySource("ottlaClients", clients));
     }
 
-    private static OttlaOptions options(ConfigurableEnvironment environment) {
-        OttlaOptions options = new OttlaOptions().brokers(environment.getProperty("ottla.brokers", Integer.class, 1));
+    static boolean isEnabled(ConfigurableEnvironment environment) {
+        return environment.getProperty("ottla.enabled", Boolean.class, false);
+    }
+
+    /** Makes the broker a bean, and its addresses properties. */
+    static void register(ConfigurableApplicationContext context, OttlaBroker broker, DisposableBean stop) {
+        Map<String, Object> addresses = new HashMap<>(Map.of("ottla.bootstrap-servers", broker.bootstrapServers(),
+                "ottla.controls-url", broker.controlsUrl(), "ottla.page-url", broker.pageUrl()));
+        if (broker.hasSchemaRegistry()) {
+            addresses.put("ottla.schema-registry-url", broker.schemaRegistryUrl());
+            setForClients(addresses, "properties.schema.registry.url", broker.schemaRegistryUrl());
+        }
+        context.getEnvironment().getPropertySources().addFirst(new MapPropertySource(NAME, addresses));
+        context.getBeanFactory().registerSingleton(NAME, broker);
+        // Beans are destroyed in reverse order, so the broker outlives its clients.
+        ((DefaultSingletonBeanRegistry) context.getBeanFactory()).registerDisposableBean(NAME, stop);
+    }
+
+    private static void setForClients(Map<String, Object> properties, String name, String value) {
+        for (String client : new String[] {"", "admin.", "consumer.", "producer.", "streams."}) {
+            properties.put("spring.kafka." + client + name, value);
+        }
+    }
+
+    static OttlaOptions options(ConfigurableEnvironment environment) {
+        OttlaOptions options = new OttlaOptions().settings(settings(environment));
+        options = options.brokers(environment.getProperty("ottla.brokers", Integer.class, 1));
         options = options.schemaRegistry(environment.getProperty("ottla.schema-registry", Boolean.class, false));
         String topics = environment.getProperty("ottla.topics", "");
         if (!topics.isEmpty()) {

@@ -16,6 +16,7 @@ public final class OttlaOptions {
     private Path fixturesDir = Path.of("");
     private String chaos;
     private boolean schemaRegistry;
+    private boolean ignoresUnknownSettings;
 
     /** Adds settings of Kafka's {@code server.properties}. */
     public OttlaOptions settings(Map<String, ?> settings) {
@@ -75,6 +76,27 @@ public final class OttlaOptions {
         return copy;
     }
 
+    /** Adds those of the settings that have no value yet. */
+    OttlaOptions defaults(Map<String, ?> settings) {
+        OttlaOptions copy = copy();
+        settings.forEach(copy.settings::putIfAbsent);
+        return copy;
+    }
+
+    OttlaOptions ignoringUnknownSettings() {
+        OttlaOptions copy = copy();
+        copy.ignoresUnknownSettings = true;
+        return copy;
+    }
+
+    boolean ignoresUnknownSettings() {
+        return ignoresUnknownSettings;
+    }
+
+    boolean sets(String key) {
+        return settings.containsKey(key);
+    }
+
     OptionalLong chaosSeed() {
         return Chaos.seed(chaos);
     }
@@ -111,6 +133,7 @@ public final class OttlaOptions {
         copy.fixturesDir = fixturesDir;
         copy.chaos = chaos;
         copy.schemaRegistry = schemaRegistry;
+        copy.ignoresUnknownSettings = ignoresUnknownSettings;
         return copy;
     }
 }

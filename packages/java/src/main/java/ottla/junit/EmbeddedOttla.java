@@ -1,0 +1,66 @@
+package ottla.junit;
+
+import java.lang.annotation.Documented;
+import java.lang.annotation.ElementType;
+import java.lang.annotation.Inherited;
+import java.lang.annotation.Retention;
+import java.lang.annotation.RetentionPolicy;
+import java.lang.annotation.Target;
+import org.junit.jupiter.api.extension.ExtendWith;
+
+/**
+ * Replaces Spring Kafka's {@code @EmbeddedKafka}, and has its attributes and defaults.
+ *
+ * <p>In a Spring test, the broker lives as long as the application context. {@link OttlaBroker} and Spring's
+ * {@code EmbeddedKafkaBroker} are beans, and the properties of {@link OttlaInitializer} apply, except for {@code ottla.enabled}.
+ * In another test of JUnit 5, the class has a broker of its own, and gets it as a parameter of either type.
+ * {@code EmbeddedKafkaBroker} needs spring-kafka-test 3.1 or later.
+ */
+@Documented
+@Inherited
+@Target(ElementType.TYPE)
+@Retention(RetentionPolicy.RUNTIME)
+@ExtendWith(EmbeddedOttlaExtension.class)
+public @interface EmbeddedOttla {
+    /** The names of topics to create. They may have placeholders. */
+    String[] topics() default {};
+
+    /** The number of partitions of these topics, and the default for others. */
+    int partitions() default 2;
+
+    /** The number of brokers. */
+    int count() default 1;
+
+    /** The same as {@link #count}. */
+    int value() default 1;
+
+    /** Settings as {@code KEY=VALUE}, which may have placeholders. As in Kafka, an unknown key causes only a warning. */
+    String[] brokerProperties() default {};
+
+    /** A Spring resource with further settings, such as {@code classpath:broker.properties}. */
+    String brokerPropertiesLocation() default "";
+
+    /** The property that gets the address, in addition to {@code spring.embedded.kafka.brokers}. */
+    String bootstrapServersProperty() default "spring.kafka.bootstrap-servers";
+
+    /** 0 chooses a free port. Only a single broker can have a fixed one. */
+    int[] ports() default {0};
+
+    /** Has no effect. */
+    boolean kraft() default true;
+
+    /** Has no effect. */
+    boolean controlledShutdown() default false;
+
+    /** Has no effect. */
+    int adminTimeout() default 10;
+
+    /** Has no effect. */
+    int zookeeperPort() default 0;
+
+    /** Has no effect. */
+    int zkConnectionTimeout() default 0;
+
+    /** Has no effect. */
+    int zkSessionTimeout() default 0;
+}

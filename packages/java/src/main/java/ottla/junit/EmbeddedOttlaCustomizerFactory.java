@@ -1,0 +1,55 @@
+package ottla.junit;
+
+import static org.springframework.core.env.StandardEnvironment.SYSTEM_PROPERTIES_PROPERTY_SOURCE_NAME;
+
+import java.util.List;
+import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.core.env.ConfigurableEnvironment;
+import org.springframework.core.env.MapPropertySource;
+import org.springframework.test.context.ContextConfigurationAttributes;
+import org.springframework.test.context.ContextCustomizer;
+import org.springframework.test.context.ContextCustomizerFactory;
+import org.springframework.test.context.MergedContextConfiguration;
+import org.springframework.test.context.TestContextAnnotationUtils;
+
+/** Implements {@link EmbeddedOttla} for tests with an application context. Spring finds this class by itself. */
+final class EmbeddedOttlaCustomizerFactory implements ContextCustomizerFactory {
+    @Override
+    public ContextCustomizer createContextCustomizer(Class<?> testClass, List<ContextConfigurationAttributes> attributes) {
+        EmbeddedOttla annotation = TestContextAnnotationUtils.findMergedAnnotation(testClass, EmbeddedOttla.class);
+        return annotation == null ? null : new Customizer(annotation);
+    }
+
+    /** Spring shares a context, and so its broker, between classes with equal customizers. */
+    private static final class Customizer implements ContextCustomizer {
+        private final EmbeddedOttla annotation;
+
+        Customizer(EmbeddedOttla annotation) {
+            this.annotation = annotation;
+        }
+
+        @Override
+        public void customizeContext(ConfigurableApplicationContext context, MergedContextConfiguration configuration) {
+            ConfigurableEnvironment environment = context.getEnvironment();
+            if (OttlaInitializer.isEnabled(environment)) {
+                throw new IllegalStateException("@EmbeddedOttla and ottla.enabled=true each start a broker. Use only one of them.");
+            }
+            AnnotatedBroker annotated = new AnnotatedBroker(annotation, OttlaInitializer.options(environment), environment::resolvePlaceholders);
+            OttlaInitializer.register(context, annotated.broker, annotated::close);
+            annotated.asSpringType().ifPresent(bean -> context.getBeanFactory().registerSingleton("embeddedKafka", bean));
+            // The system properties name the latest broker, which may be that of another context.
+            environment.getPropertySources()
+                    .addBefore(SYSTEM_PROPERTIES_PROPERTY_SOURCE_NAME, new MapPropertySource("embeddedOttla", annotated.addresses));
+        }
+
+        @Override
+        public boolean equals(Object other) {
+            return other instanceof Customizer && annotation.equals(((Customizer) other).annotation);
+        }
+
+        @Override
+        public int hashCode() {
+            return annotation.hashCode();
+        }
+    }
+}
