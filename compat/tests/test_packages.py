@@ -17,9 +17,9 @@ import psutil
 import pytest
 import requests
 
-from harness import COMPAT, ROOT, Node, ottla, run
+from harness import COMPAT, ROOT, Node, free_port, ottla, run
 from harness.settings import read_properties
-from support import require, slow
+from support import require, slow, switching
 from support.licenses import assert_has_licenses
 
 SOURCES = ROOT / "packages"
@@ -51,16 +51,54 @@ def test_npm_package_passes_its_tests_and_recipes(packages):
 
 @all_builds
 def test_jar_passes_its_tests_and_recipes(packages):
-    # With a group of its own, other projects on this machine never get this jar in place of a release.
-    pom = re.sub("<groupId>.*<", "<groupId>ottla.tested<", find(packages, "*.pom").read_text(), count=1)
-    Path("tested.pom").write_text(pom)
     shutil.copytree(SOURCES / "java/example", ".", dirs_exist_ok=True)
     write_recipes(".java", "src/test/java")
-    jar = find(packages, "*.jar")
-    options = [f"-Dfile={jar}", f"-Dottla.version={jar.stem.removeprefix('ottla-junit-')}", f"-DargLine={JVM_OPTIONS}"]
-    output = maven("install:install-file test -DpomFile=tested.pom -Dottla.group=ottla.tested", options)
+    output = maven_with_jar(packages)
     assert re.search("Chaos has injected.*-Dottla.chaos=7", output)
     assert re.search(r"Tests run: [1-9]\d*, Failures: 0, Errors: 0, Skipped: 0\n", output)
+
+
+@pytest.mark.slow
+def test_reference_passes_the_tests_with_embedded_kafka(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    copy_spring_project(without="*WordCountTest.java")
+    assert "Tests run: 8, Failures: 0, Errors: 0, Skipped: 0\n" in maven("test", [f"-DargLine={JVM_OPTIONS}"])
+
+
+@pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
+@pytest.mark.parametrize("boot", ["3.2.12", "3.5.7", "4.0.0"])
+def test_tests_with_embedded_kafka_pass_after_the_guides_changes(packages, boot):
+    copy_spring_project(boot)
+    add_jar_to_spring_project()
+    for file in Path("src/test/java/shop").iterdir():
+        if file.name in switching.DIFFS:
+            switching.change(file)
+        else:
+            edit(file, "org.springframework.kafka.test.context.EmbeddedKafka;", "ottla.junit.EmbeddedOttla;")
+            edit(file, "@EmbeddedKafka", "@EmbeddedOttla")
+    output = maven_with_jar(packages)
+    assert "Tests run: 12, Failures: 0, Errors: 0, Skipped: 0\n" in output
+    assert "kafka.server" not in output
+
+
+@pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
+def test_state_of_kafka_streams_outlives_a_clear(packages):
+    copy_spring_project()
+    add_jar_to_spring_project()
+    output = maven_with_jar(packages, "-Dtest=*WordCountTest -Dmaven.test.failure.ignore")
+    assert "Tests run: 4, Failures: 2, Errors: 0" in output and output.count("but was: 2L") >= 2
+
+
+@pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
+def test_annotation_works_with_spring_boot_2_and_ottlas_own_bean(packages):
+    copy_spring_project("2.7.18", without="[!O]*Test.java")
+    add_jar_to_spring_project()
+    test = Path("src/test/java/shop/OrdersTest.java")
+    switching.change(test)
+    edit(test, "EmbeddedKafkaBroker kafka", "ottla.junit.OttlaBroker kafka")
+    edit(test, r'"check", "true", kafka', 'kafka.bootstrapServers(), "check", "true"')
+    edit(test, r"kafka.consumeFromAnEmbeddedTopic.*", 'consumer.subscribe(java.util.List.of("orders"));')
+    assert "Tests run: 1, Failures: 0, Errors: 0, Skipped: 0\n" in maven_with_jar(packages)
 
 
 @pytest.mark.parametrize("file", ["python/ottla/_log.py", "npm/log.js", "java/src/main/java/ottla/junit/Excerpt.java"])
@@ -326,6 +364,38 @@ def install_npm(packages, tools=""):
 
 def maven(*args):
     return run("mvn -B", *args, env={"MAVEN_OPTS": JVM_OPTIONS}, stderr=subprocess.STDOUT).stdout
+
+
+def maven_with_jar(packages, *args):
+    """Runs the tests of a project whose pom takes the jar's coordinates from two properties."""
+    # With a group of its own, other projects on this machine never get this jar in place of a release.
+    pom = re.sub("<groupId>.*<", "<groupId>ottla.tested<", find(packages, "*.pom").read_text(), count=1)
+    Path("tested.pom").write_text(pom)
+    jar = find(packages, "*.jar")
+    options = [f"-Dfile={jar}", f"-Dottla.version={jar.stem.removeprefix('ottla-junit-')}", f"-DargLine={JVM_OPTIONS}"]
+    return maven("install:install-file test -DpomFile=tested.pom -Dottla.group=ottla.tested", options, *args)
+
+
+def copy_spring_project(boot="3.5.7", without=""):
+    shutil.copytree(COMPAT / "clients/embedded-kafka", ".", dirs_exist_ok=True, ignore=shutil.ignore_patterns(without))
+    edit(Path("pom.xml"), "3.5.7", boot)
+    if boot.startswith("4."):
+        edit(
+            Path("pom.xml"), "kafka</groupId><artifactId>spring-kafka<", "boot</groupId><artifactId>spring-boot-kafka<"
+        )
+    port = free_port(2)
+    for file in Path("src/test").rglob("ContextsTest.java"):
+        edit(file, r"\b909([23])\b", lambda match: str(port + int(match[1]) - 2))
+
+
+def add_jar_to_spring_project():
+    switching.change(Path("pom.xml"))
+    tested = r"<groupId>${ottla.group}\1<version>${ottla.version}<"
+    edit(Path("pom.xml"), "<groupId>[^<]*(</groupId><artifactId>ottla-junit</artifactId>)<version>[^<]*<", tested)
+
+
+def edit(file, pattern, replacement):
+    file.write_text(re.sub(pattern, replacement, file.read_text()))
 
 
 def action(downloads, **inputs):

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
 	"strings"
 	"time"
 
@@ -102,6 +103,7 @@ func main() {
 		start start
 		login []kgo.Opt
 	}{
+		{"ottla", likeKafka(os.Getenv("IMAGE")), nil},
 		{"confluent-local", likeKafka("confluentinc/confluent-local:99.9.9"), nil},
 		{"cp-kafka", likeKafka("confluentinc/cp-kafka:99.9.9"), nil},
 		{"redpanda", likeRedpanda(), nil},

@@ -25,6 +25,8 @@ import org.testcontainers.redpanda.RedpandaContainer;
 import org.testcontainers.utility.DockerImageName;
 
 public class Main {
+    static final String OTTLA = System.getenv("IMAGE");
+
     public static void main(String[] args) {
         System.setProperty("org.slf4j.simpleLogger.defaultLogLevel", "warn");
         scenario("apache/kafka", () -> new KafkaContainer("apache/kafka:99.9.9"), KafkaContainer::getBootstrapServers);
@@ -34,6 +36,10 @@ public class Main {
         scenario("cp-kafka by the older class, with ZooKeeper", () -> older("99.9.9"), org.testcontainers.containers.KafkaContainer::getBootstrapServers);
         scenario("cp-kafka by the older class", () -> older("99.9.9").withKraft(), org.testcontainers.containers.KafkaContainer::getBootstrapServers);
         scenario("cp-kafka 7.3 by the older class", () -> older("7.3.99").withKraft(), org.testcontainers.containers.KafkaContainer::getBootstrapServers);
+        scenario("ottla for apache/kafka", () -> new KafkaContainer(DockerImageName.parse(OTTLA).asCompatibleSubstituteFor("apache/kafka")), KafkaContainer::getBootstrapServers);
+        var asConfluent = DockerImageName.parse(OTTLA).asCompatibleSubstituteFor("confluentinc/cp-kafka");
+        scenario("ottla for cp-kafka", () -> new ConfluentKafkaContainer(asConfluent), ConfluentKafkaContainer::getBootstrapServers);
+        scenario("ottla by the older class", () -> new org.testcontainers.containers.KafkaContainer(asConfluent), org.testcontainers.containers.KafkaContainer::getBootstrapServers);
         scenario("redpanda", () -> new RedpandaContainer("docker.redpanda.com/redpandadata/redpanda:v99.9.9"), RedpandaContainer::getBootstrapServers);
         play("redpanda with authentication",
             () -> new RedpandaContainer("docker.redpanda.com/redpandadata/redpanda:v99.9.9").enableAuthorization().enableSasl().withSuperuser("admin")

@@ -19,8 +19,10 @@ const secure = {
 const login = { ssl: { ca: readFileSync(`${folder}/certificate`) }, sasl: { mechanism: 'scram-sha-512', username: 'app-user', password: 'secret' } }
 rmSync(folder, { recursive: true })
 
+const OTTLA = process.env.IMAGE
 // Its tag tells the module whether there is ZooKeeper.
 const containers = {
+  ottla: [new KafkaContainer(OTTLA), 9093],
   'cp-kafka': [new KafkaContainer('confluentinc/cp-kafka:99.9.9'), 9093],
   'cp-kafka with ZooKeeper': [new KafkaContainer('confluentinc/cp-kafka:7.3.99'), 9093],
   'cp-kafka 7 without ZooKeeper': [new KafkaContainer('confluentinc/cp-kafka:7.3.99').withKraft(), 9093],

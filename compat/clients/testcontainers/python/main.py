@@ -1,5 +1,6 @@
 """Testcontainers for Python, with Ottla's images instead of the original ones: see tests/test_testcontainers.py."""
 
+import os
 import time
 
 import requests
@@ -7,7 +8,9 @@ from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from testcontainers.community.kafka import KafkaContainer, RedpandaContainer
 
+OTTLA = os.environ["IMAGE"]
 CONTAINERS = {
+    "ottla": lambda: KafkaContainer(OTTLA),
     "cp-kafka": lambda: KafkaContainer("confluentinc/cp-kafka:99.9.9").with_kraft(),
     "cp-kafka with ZooKeeper": lambda: KafkaContainer("confluentinc/cp-kafka:99.9.9"),
     "redpanda": lambda: RedpandaContainer("docker.redpanda.com/redpandadata/redpanda:v99.9.9"),

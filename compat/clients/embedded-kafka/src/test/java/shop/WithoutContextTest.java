@@ -1,0 +1,43 @@
+package shop;
+
+import static org.assertj.core.api.Assertions.assertThat;
+
+import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.Nested;
+import org.junit.jupiter.api.Test;
+import org.springframework.kafka.test.EmbeddedKafkaBroker;
+import org.springframework.kafka.test.context.EmbeddedKafka;
+import org.springframework.kafka.test.utils.KafkaTestUtils;
+
+@EmbeddedKafka(count = 3, topics = "orders")
+class WithoutContextTest {
+    private static String address;
+
+    @BeforeAll
+    static void addTopic(EmbeddedKafkaBroker kafka) {
+        address = kafka.getBrokersAsString();
+        kafka.addTopics(new NewTopic("single", 1, (short) 1));
+    }
+
+    @Test
+    void theClassHasACluster(EmbeddedKafkaBroker kafka) throws Exception {
+        assertThat(address.split(",")).hasSize(3);
+        assertThat(System.getProperty("spring.embedded.kafka.brokers")).isEqualTo(address);
+        assertThat(System.getProperty("spring.kafka.bootstrap-servers")).isEqualTo(address);
+        try (var producer = new KafkaProducer<Integer, String>(KafkaTestUtils.producerProps(kafka))) {
+            assertThat(producer.partitionsFor("orders")).hasSize(2).allMatch(partition -> partition.replicas().length == 3);
+            assertThat(producer.send(new ProducerRecord<>("single", "one")).get().offset()).isZero();
+        }
+    }
+
+    @Nested
+    class Inner {
+        @Test
+        void sharesIt() {
+            assertThat(System.getProperty("spring.embedded.kafka.brokers")).isEqualTo(address);
+        }
+    }
+}
