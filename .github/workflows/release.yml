@@ -25,16 +25,11 @@ jobs:
     runs-on: ubuntu-24.04
     outputs:
       image: ${{ steps.names.outputs.image }}
-      maven-group: ${{ steps.names.outputs.maven-group }}
     steps:
       - uses: actions/checkout@v5
         with: { persist-credentials: false }
       - id: names
-        env:
-          MAVEN_GROUP: ${{ vars.MAVEN_GROUP }}
-        run: |
-          echo "image=ghcr.io/${GITHUB_REPOSITORY,,}" >>"$GITHUB_OUTPUT"
-          echo "maven-group=${MAVEN_GROUP:-io.github.${GITHUB_REPOSITORY_OWNER,,}}" >>"$GITHUB_OUTPUT"
+        run: echo "image=ghcr.io/${GITHUB_REPOSITORY,,}" >>"$GITHUB_OUTPUT"
       - if: github.event_name == 'push'
         env:
           IMAGE: ${{ steps.names.outputs.image }}
@@ -44,12 +39,22 @@ jobs:
     needs: version
     uses: ./.github/workflows/test.yml
 
-  packages:
+  macos-program:
     needs: version
+    runs-on: macos-15
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with: { persist-credentials: false }
+      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
+      - run: scripts/release-macos
+      - uses: actions/upload-artifact@v5
+        with: { name: macos-program, path: target/aarch64-apple-darwin/dist/ottla, if-no-files-found: error }
+
+  packages:
+    needs: macos-program
     runs-on: ubuntu-24.04
     timeout-minutes: 90
-    env:
-      MAVEN_GROUP: ${{ needs.version.outputs.maven-group }}
     steps:
       - uses: actions/checkout@v5
         with: { persist-credentials: false }
@@ -57,7 +62,9 @@ jobs:
         with: { distribution: temurin, java-version: 17 }
       - run: sudo apt-get -qq update && sudo apt-get -qq install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static kcat
       - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
-      - run: scripts/release
+      - uses: actions/download-artifact@v6
+        with: { name: macos-program, path: target/macos }
+      - run: scripts/release --macos target/macos/ottla
       # One of the tests needs a user namespace, which Ubuntu restricts.
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: >-
@@ -67,24 +74,30 @@ jobs:
         with: { name: packages, path: target/packages, if-no-files-found: error }
 
   macos:
-    needs: version
+    needs: packages
     runs-on: macos-15
-    timeout-minutes: 90
+    timeout-minutes: 20
     steps:
-      - uses: actions/checkout@v5
-        with: { persist-credentials: false }
-      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
-      - run: scripts/release-macos
+      - uses: actions/download-artifact@v6
+        with: { name: packages }
+      - uses: actions/setup-java@v5
+        with: { distribution: temurin, java-version: 17 }
       - name: Unpack the archive, and write and read a record
         run: |
-          tar -xzf target/packages/*-macos.tar.gz -C "$RUNNER_TEMP" --strip-components 1
-          cd "$RUNNER_TEMP"
+          mkdir archive && cd archive
+          tar -xzf ../ottla-*-"$(uname -s)-$(uname -m)".tar.gz --strip-components 1
           ./ottla --memory &
           echo first | ./kafka-console-producer.sh --bootstrap-server localhost:9092 --topic orders
           ./kafka-console-consumer.sh --bootstrap-server localhost:9092 --topic orders --from-beginning --max-messages 1 --timeout-ms 30000 | grep -x first
           kill $!
-      - uses: actions/upload-artifact@v5
-        with: { name: macos, path: target/packages, if-no-files-found: error }
+      - name: Start and clear a broker with each package for tests
+        run: |
+          python3 -m venv venv && venv/bin/pip install --no-index --find-links . ottla
+          venv/bin/python -c 'import ottla; ottla.Broker(topics=["orders"]).clear()'
+          npm install --prefix . --save-optional ./*.tgz
+          node --eval 'require("ottla").start({ topics: ["orders"] }).then(broker => broker.clear())'
+          echo 'class Start { public static void main(String[] args) { try (var broker = ottla.junit.OttlaBroker.start()) { broker.clear(); } } }' >Start.java
+          java --class-path ottla-junit-*.jar Start.java
 
   action:
     needs: packages
@@ -203,9 +216,6 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/download-artifact@v6
         with: { name: packages, path: target/packages }
-      - uses: actions/download-artifact@v6
-        with: { name: macos, path: target/packages }
-      - run: cd target/packages && sha256sum ottla-*-macos.tar.gz >>SHA256SUMS
       - uses: actions/attest-build-provenance@v3
         with: { subject-path: target/packages/* }
       - env:
@@ -224,7 +234,6 @@ jobs:
           if $is_newest; then git push --force origin "HEAD:refs/tags/${TAG%%.*}"; fi
 
   pypi:
-    if: vars.PUBLISH_PYPI == 'true'
     needs: publish-files
     runs-on: ubuntu-24.04
     environment: release
@@ -237,7 +246,6 @@ jobs:
         with: { skip-existing: true }
 
   npm:
-    if: vars.PUBLISH_NPM == 'true'
     needs: publish-files
     runs-on: ubuntu-24.04
     environment: release
@@ -255,10 +263,14 @@ jobs:
           # npm gives each version a tag, so a patch of an old version gets one like release-v0.1.
           is_newest=$(scripts/is-newest "$TAG")
           if $is_newest; then tag=latest; else tag=release-${TAG%.*}; fi
-          npm publish --provenance --access public --tag "$tag" "./ottla-${TAG#v}.tgz"
+          # `ottla` is the last, so that its programs are there when it appears. A second attempt skips what is done.
+          version=${TAG#v}
+          for name in ottla-{linux-x64,linux-arm64,darwin-arm64} ottla; do
+            [[ $(npm view "$name@$version" version 2>/dev/null) == "$version" ]] ||
+              npm publish --provenance --access public --tag "$tag" "./$name-$version.tgz"
+          done
 
   maven:
-    if: vars.PUBLISH_MAVEN == 'true'
     needs: publish-files
     runs-on: ubuntu-24.04
     environment: release

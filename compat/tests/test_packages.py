@@ -113,7 +113,7 @@ def test_release_builds_a_wheel_without_maven(tmp_path):
     write_launcher(tmp_path / "mvn", "false")
     env = {"OTTLA_PACKAGES": tmp_path / "packages", "PATH": f"{tmp_path}:{os.environ['PATH']}"}
     assert "Packing the wheel" in run(ROOT / "scripts/release", "--only wheel --binary /bin/true", env=env).stderr
-    assert find(tmp_path, "packages/ottla*").suffix == ".whl"
+    assert {file.suffix for file in tmp_path.glob("packages/ottla*")} == {".whl"}
 
 
 @pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
@@ -162,7 +162,7 @@ def test_deb_and_archive_have_every_tool_under_kafkas_name(packages):
     run("deb/usr/bin/ottla --version")
     if shutil.which("man"):
         assert "single node" in run("man -l deb/usr/share/man/man1/ottla.1.gz").stdout
-    run("tar --strip-components 1 -xf", find(packages, f"*-{MACHINE}-linux.tar.gz"))
+    run("tar --strip-components 1 -xf", find(packages, f"*-Linux-{MACHINE}.tar.gz"))
 
     def help_of(command):
         return run(command, "--help", check=False, stderr=subprocess.STDOUT).stdout
@@ -220,9 +220,10 @@ def test_wheel_works_on_arm_without_name_service_modules(packages):
 
 
 @arm_build
-def test_npm_package_works_on_arm(packages):
+def test_npm_package_works_on_arm(packages, monkeypatch):
+    monkeypatch.setenv("npm_config_cpu", "arm64")
     install_npm(packages)
-    emulate("node_modules/ottla/bin/ottla-arm64")
+    emulate("node_modules/ottla-linux-arm64/ottla")
     run("node --eval", ["Object.defineProperty(process, 'arch', { value: 'arm64' }); require('./tests/lifecycle.js')"])
 
 
@@ -233,7 +234,7 @@ def test_deb_and_jar_have_the_program_for_arm(packages):
     run("dpkg-deb --extract", deb, "deb")
     run("qemu-aarch64-static deb/usr/bin/ottla --version")
     run("jar --extract --file", find(packages, "*.jar"))
-    run("cmp ottla/junit/ottla-aarch64 deb/usr/bin/ottla")
+    run("cmp ottla/junit/ottla-Linux-aarch64 deb/usr/bin/ottla")
 
 
 @pytest.fixture
@@ -244,6 +245,7 @@ def packages(request, tmp_path, monkeypatch):
     monkeypatch.delenv("OTTLA_CHAOS", raising=False)
     # The packages must use the program that they contain.
     monkeypatch.delenv("OTTLA", raising=False)
+    monkeypatch.delenv("OTTLA_PROGRAM", raising=False)
     return directory
 
 
@@ -253,11 +255,10 @@ def libraries(tmp_path_factory):
     output = tmp_path_factory.mktemp("libraries")
     script = write_launcher(output / "ottla", f'"{ottla()}"')
     run([sys.executable], SOURCES / "python/wheel.py", script, "0.0.0", MACHINE, output)
-    npm = shutil.copytree(SOURCES / "npm", output / "package")
-    run("install -D", script, npm / f"bin/ottla-{run('node --print process.arch').stdout.strip()}")
-    run("tar -czf ottla-0.0.0.tgz package", cwd=output)
+    run("install -D", script, output / f"npm/linux-{run('node --print process.arch').stdout.strip()}")
+    run(SOURCES / "npm/pack", output / "npm", "0.0.0", output, ROOT / "NOTICE")
     java = shutil.copytree(SOURCES / "java", output / "java", ignore=shutil.ignore_patterns("target"))
-    run("install -D", script, java / f"src/main/resources/ottla/junit/ottla-{MACHINE}")
+    run("install -D", script, java / f"src/main/resources/ottla/junit/ottla-Linux-{MACHINE}")
     maven("package -f", java)
     shutil.copy(find(java, "target/*.jar"), output)
     shutil.copy(java / "pom.xml", output / "ottla-junit-0.0.0.pom")
@@ -304,7 +305,8 @@ def install_python(*wheels):
 
 def install_npm(packages, tools=""):
     options = "--prefix . --no-audit --no-fund --ignore-scripts --prefer-offline"
-    run("npm install kafkajs@2.2.4", find(packages, "*.tgz"), tools, options)
+    run("npm install --save-optional", list(packages.glob("*.tgz")), options)
+    run("npm install kafkajs@2.2.4", tools, options)
     shutil.copytree(SOURCES / "npm/tests", "tests")
 
 

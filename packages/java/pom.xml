@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- scripts/release sets the version, the group and the repository, and adds the programs as resources. -->
+<!-- scripts/release sets the version and the repository, and adds the programs as resources. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>io.github.ottla</groupId>

@@ -12,9 +12,9 @@ const { randomInt } = require('node:crypto')
 const path = require('node:path')
 const { Controls, OttlaError, Rule, WaitTimeout, fieldsOf } = require('./controls.js')
 const { LEVELS, Log } = require('./log.js')
+const { findProgram } = require('./program.js')
 require('./jest-failures.js')
 
-const program = path.join(__dirname, 'bin', `ottla-${process.arch}`)
 const READY = /^(?:Ottla node \d+ listens on|The cluster is ready:) (\S+?),?\s/m
 // All brokers of a process get the same random seed, so that one number repeats the run.
 const randomSeed = randomInt(1_000_000)
@@ -58,7 +58,7 @@ class Child {
   output = ''
   log = new Log()
 
-  constructor(args) {
+  constructor(program, args) {
     const env = { ...process.env, RUST_LOG: `${LEVELS},${process.env.RUST_LOG ?? ''}` }
     this.process = spawn(program, args, { env, stdio: ['pipe', 'pipe', this.log.descriptor] })
     this.ended = new Promise(resolve => this.process.once('close', resolve)).finally(() => this.log.close())
@@ -91,7 +91,7 @@ async function start(options) {
   const { chaos, ...others } = fieldsOf(options)
   const seed = chaosSeed(chaos)
   const args = [...commandLine(others), ...(seed === undefined ? [] : [`--chaos=${seed}`])]
-  const child = new Child(args)
+  const child = new Child(findProgram(), args)
   const bootstrapServers = await child.ready
   if (!bootstrapServers) throw new Error(child.log.warnings() || 'ottla did not start')
   // The broker only warns, as Kafka does. But a test with a mistyped option would prove nothing.

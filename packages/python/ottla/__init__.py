@@ -14,18 +14,16 @@ from __future__ import annotations
 
 import atexit
 import os
-import pathlib
 import re
 import subprocess
 from collections.abc import Iterable
 from typing import IO, cast
 
-from ottla import _chaos, _log
+from ottla import _chaos, _log, _program
 from ottla.controls import Controls, OttlaError, Rule, WaitTimeout
 
 __all__ = ["Broker", "Controls", "OttlaError", "Rule", "WaitTimeout"]
 
-PROGRAM = pathlib.Path(__file__).with_name("ottla")
 _CONTROLS = re.compile(r"The test controls are at (\S+)")
 _REGISTRY = re.compile(r"The schema registry is at (\S+)")
 _READY = re.compile(r"(?:Ottla node \d+ listens on|The cluster is ready:) (\S+?),?\s")
@@ -59,7 +57,7 @@ class Broker(Controls):
         **settings: object,
     ) -> None:
         self.chaos_seed = _chaos.seed(chaos)
-        command = [PROGRAM, *_arguments(topics, brokers, fixture, self.chaos_seed, settings)]
+        command = [_program.find(), *_arguments(topics, brokers, fixture, self.chaos_seed, settings)]
         command.append(f"--fixtures-dir={os.path.abspath(fixtures_dir)}")
         if schema_registry:
             command.append("--schema-registry=127.0.0.1:0")

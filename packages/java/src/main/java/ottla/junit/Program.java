@@ -8,18 +8,24 @@ import java.nio.file.StandardCopyOption;
 import java.nio.file.attribute.PosixFilePermissions;
 import java.util.Map;
 
-/** Finds the native program: the one that the system property {@code ottla.program} names, or else the one in this jar. */
+/**
+ * Finds the native program: the one that the system property {@code ottla.program} or the environment variable
+ * {@code OTTLA_PROGRAM} names, or else this platform's in this jar.
+ */
 final class Program {
-    private static final String PROPERTY = "ottla.program";
-    /** The machine types of the programs in this jar, by the value of {@code os.arch}. */
-    private static final Map<String, String> MACHINES = Map.of("amd64", "x86_64", "x86_64", "x86_64", "aarch64", "aarch64");
+    /** The programs that this jar may have, by {@code os.name} and {@code os.arch}. */
+    private static final Map<String, String> RESOURCES = Map.of(
+            "Linux on amd64", "ottla-Linux-x86_64",
+            "Linux on x86_64", "ottla-Linux-x86_64",
+            "Linux on aarch64", "ottla-Linux-aarch64",
+            "Mac OS X on aarch64", "ottla-Darwin-arm64");
 
     private static Path unpacked;
 
     private Program() {}
 
     static synchronized String path() throws IOException {
-        String named = System.getProperty(PROPERTY, "");
+        String named = System.getProperty("ottla.program", System.getenv().getOrDefault("OTTLA_PROGRAM", ""));
         if (!named.isEmpty()) {
             return named;
         }
@@ -30,11 +36,12 @@ final class Program {
     }
 
     private static Path unpack() throws IOException {
-        String system = System.getProperty("os.name");
-        String machine = System.getProperty("os.arch");
-        try (InputStream packed = Program.class.getResourceAsStream("ottla-" + MACHINES.getOrDefault(machine, machine))) {
-            if (packed == null || !system.equals("Linux")) {
-                throw new IOException("this jar has no program for " + system + " on " + machine + "; name one with -D" + PROPERTY + "=PATH");
+        String platform = System.getProperty("os.name") + " on " + System.getProperty("os.arch");
+        String resource = RESOURCES.get(platform);
+        try (InputStream packed = resource == null ? null : Program.class.getResourceAsStream(resource)) {
+            if (packed == null) {
+                throw new IOException("This package has no program for " + platform + ". On Windows, run the tests in WSL 2. "
+                        + "Elsewhere, build Ottla from its source, and set OTTLA_PROGRAM to the path of the program.");
             }
             // Only this user may enter the folder, so no other user can replace the program.
             Path folder = Files.createTempDirectory("ottla-junit-");

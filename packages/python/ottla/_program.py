@@ -1,0 +1,17 @@
+"""Finds the native program: the one that OTTLA_PROGRAM names, or else the one in this wheel."""
+
+import os
+import pathlib
+import platform
+
+
+def find() -> str:
+    if named := os.environ.get("OTTLA_PROGRAM"):
+        return named
+    packed = pathlib.Path(__file__).with_name("ottla")
+    if not packed.exists():
+        raise RuntimeError(
+            f"This package has no program for {platform.system()} on {platform.machine()}. On Windows, run the tests "
+            "in WSL 2. Elsewhere, build Ottla from its source, and set OTTLA_PROGRAM to the path of the program."
+        )
+    return str(packed)
