@@ -9,40 +9,37 @@ import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-# The files in which every mention of the version means the current one. Measurements keep the version that they had.
-VERSIONED = [
-    "docs/operate/kubernetes.md",
-    "docs/operate/upgrade.md",
-    "docs/start/install.md",
-    "docs/test/testing.md",
-    "packages/helm/Chart.yaml",
-    "packages/java/example/pom.xml",
-]
-# The checklist is written for any owner and any release.
-MANUAL = [page for page in ROOT.glob("docs/**/*.md") if page.name != "releasing.md"]
-NO_RELEASE = "No release has been published yet."
-NO_OWNER = "`OWNER` in addresses stands for the account that will publish Ottla."
+# The checklist is written for any owner and any release, and measurements keep the version that they had.
+PAGES = [page for page in ROOT.glob("docs/**/*.md") if page.name not in ("releasing.md", "performance.md")]
+# In these files, every mention of the version, the owner, the Maven group or the image means the current one.
+DOCUMENTS = [*PAGES, "README.md", "SECURITY.md", "book.toml", "packages/helm/Chart.yaml"]
+DOCUMENTS += ROOT.glob("packages/java/*/pom.xml")
+JAR = "packages/java/pom.xml"
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("version", help="such as 0.2.0")
-    parser.add_argument("--owner", help="the account on GitHub; needed for the first release")
+    parser.add_argument("--owner", help="the account on GitHub; only for the first release")
     parser.add_argument("--maintainer", help="'NAME <ADDRESS>' for the .deb; needed for the first release")
+    parser.add_argument("--group", help="the Maven group; the first release takes io.github.OWNER by default")
     options = parser.parse_args()
     if not re.fullmatch(r"\d+\.\d+\.\d+", options.version):
         parser.error("the version must be MAJOR.MINOR.PATCH")
-    if "/OWNER/" in (ROOT / "book.toml").read_text() and not (options.owner and options.maintainer):
+    is_first = "/OWNER/" in (ROOT / "book.toml").read_text()
+    if is_first and not (options.owner and options.maintainer):
         parser.error("the first release needs --owner and --maintainer")
     heading = f"## {options.version} ({datetime.date.today()})"
     if not replace("CHANGELOG.md", r"^## .*\(unreleased\)$", heading):
         parser.error(f"CHANGELOG.md needs a section with the heading: ## {options.version} (unreleased)")
 
+    show_released_passages()
+    # The names of images and Maven groups are in lower case, and GitHub ignores the case.
+    if is_first:
+        set_owner(options.owner.lower())
+    if is_first or options.group:
+        set_group(options.group or f"io.github.{options.owner.lower()}")
     set_version(options.version)
-    for document in [*MANUAL, "README.md", "SECURITY.md"]:
-        remove_sentence(document, NO_RELEASE)
-    if options.owner:
-        set_owner(options.owner)
     if options.maintainer:
         replace("packages/debian/control", "(?<=^Maintainer: ).*", options.maintainer)
     # This prints the release notes.
@@ -55,23 +52,29 @@ def set_version(version):
     for lock in ["Cargo.lock", "fuzz/Cargo.lock"]:
         # Only the crates of the workspace have no source.
         replace(lock, rf'(?<=^version = "){old}(?="\n(?!source))', version)
-    for file in VERSIONED:
+    image = re.search(r"(?m)^  repository: (\S+)", (ROOT / "packages/helm/values.yaml").read_text())[1]
+    for file in DOCUMENTS:
+        # Without a registry, this is the name of an image that was built from a clone.
+        replace(file, rf"(?<![\w./-])ottla(?=:{old})", image)
         replace(file, rf"(?<![\d.]){old}(?!\.?\d)", version)
 
 
+def show_released_passages():
+    for file in DOCUMENTS:
+        replace(file, r"(?s)^<!-- until released -->\n.*?^<!-- end -->\n\n?", "")
+        replace(file, r"(?s)^<!-- once released\n(.*?)^-->\n", r"\1")
+
+
 def set_owner(owner):
-    remove_sentence("docs/README.md", NO_OWNER)
-    # The names of images and Maven groups are in lower case, and GitHub ignores the case.
-    for file in [*MANUAL, "book.toml"]:
-        replace(file, r"OWNER(?=/ottla|/charts)|(?<=io\.github\.)OWNER", owner.lower())
-    replace("packages/helm/values.yaml", r"(?<=^  repository: )(\S*/)?ottla$", f"ghcr.io/{owner.lower()}/ottla")
+    for file in DOCUMENTS:
+        replace(file, r"\bOWNER(?=/ottla|/charts)", owner)
+    replace("packages/helm/values.yaml", r"(?<=^  repository: )ottla$", f"ghcr.io/{owner}/ottla")
 
 
-def remove_sentence(file, sentence):
-    """Removes a sentence that may be wrapped, and joins no lines, which could then be too long."""
-    words = r"\s+".join(map(re.escape, sentence.split()))
-    replace(file, rf"^{words}(\n\n?| )", "")
-    replace(file, rf" {words}(\s)", lambda match: "\n" if "\n" in match[0] else match[1])
+def set_group(group):
+    old = re.escape(re.search("<groupId>(.*?)<", (ROOT / JAR).read_text())[1])
+    for file in [*DOCUMENTS, JAR]:
+        replace(file, rf"(?<![\w.]){old}(?![\w-])", group)
 
 
 def replace(file, pattern, replacement):
