@@ -30,6 +30,7 @@ DEBIAN = {name: name for name in ("bash-static", "chromium", "cmake", "curl", "k
 }
 CONDA = {"cargo-deny": "cargo-deny", "helm": "kubernetes-helm=4.2", "mdbook": "mdbook=0.5", "weed": "seaweedfs=4.18"}
 CONDA |= {"docker-compose": "docker-compose", "prometheus": "prometheus"}
+CONDA |= {"gradle": "gradle=9.2"}
 os.environ["PATH"] += ":/usr/sbin:/sbin" + "".join(f":{TOOLS}-{name}/bin" for name in CONDA)
 
 

@@ -5,35 +5,18 @@ Both run in a copy of the files that they need.
 
 import os
 import re
-import shutil
-import sys
 import tomllib
 
 import pytest
 import yaml
 
 from harness import ROOT, run
-
-FILES = "*.md *.toml Cargo.lock fuzz/Cargo.lock docs/**/*.md scripts/*release* scripts/is-newest"
-FILES += " packages/helm/**/*.* packages/debian/control packages/java/example/pom.xml"
-# The first release replaces the placeholder, and these tests must pass in its commit, too.
-OWNER = re.search(r"/([^/]+)/ottla", (ROOT / "book.toml").read_text())[1].replace("OWNER", "Some-Organization")
-FIRST_RELEASE = f"--owner {OWNER} --maintainer 'Ann <ann@example.com>'"
-IMAGE = f"ghcr.io/{OWNER.lower()}/ottla"
+from support.releases import FIRST_RELEASE, IMAGE, IS_RELEASED, OWNER, copy_sources, maven_group, prepare
 
 
 @pytest.fixture
 def clone(tmp_path):
-    for file in (file for pattern in FILES.split() for file in ROOT.glob(pattern)):
-        copy = tmp_path / file.relative_to(ROOT)
-        copy.parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(file, copy)
-    (tmp_path / "CHANGELOG.md").write_text("## 7.0.0 (unreleased)\n- New.\n## 0.0.1 (2020-01-01)\n- Old.\n")
-    return tmp_path
-
-
-def prepare(clone, options):
-    return run([sys.executable, clone / "scripts/prepare_release.py"], options, check=False)
+    return copy_sources(tmp_path)
 
 
 def test_no_old_version_or_placeholder_is_left(clone):
@@ -41,7 +24,8 @@ def test_no_old_version_or_placeholder_is_left(clone):
     result = prepare(clone, f"7.8.9 {FIRST_RELEASE}")
     assert (result.returncode, result.stdout) == (0, "- New.\n"), result.stderr
 
-    leftover = rf"(?<![\d.]){re.escape(old)}(?!\.?\d)|OWNER[/:`]|No\s+release\s+has|ottla@localhost"
+    leftover = rf"(?<![\d.]){re.escape(old)}(?!\.?\d)|OWNER[/:`]|(?i:no\s+release\s+(?:has|yet))|ottla@localhost"
+    leftover += r"|io\.github\.ottla\b|(?<![\w/-])ottla:7\.8|<!-- (?:until|once|end)|(?m:^-->)"
     for file in clone.rglob("*"):
         if file.suffix == ".lock":
             packages = tomllib.loads(file.read_text())["package"]
@@ -49,8 +33,42 @@ def test_no_old_version_or_placeholder_is_left(clone):
             expected = ["7.8.9" if "source" not in one and one["version"] == old else one["version"] for one in before]
             assert [package["version"] for package in packages] == expected
         elif file.is_file() and "releas" not in file.name and file.name != "performance.md":
-            assert not re.findall(leftover, file.read_text()), file
+            # scripts/release writes the repository into the jar's description.
+            text = file.read_text().replace("github.com/OWNER", "") if file.match("java/pom.xml") else file.read_text()
+            assert not re.findall(leftover, text), file
     assert f"{IMAGE}:7.8.9" in (clone / "docs/start/install.md").read_text()
+    assert IS_RELEASED or maven_group(clone) == f"io.github.{OWNER.lower()}"
+
+
+def test_second_release_changes_only_the_version(clone):
+    assert prepare(clone, f"7.8.9 {FIRST_RELEASE} --group com.example").returncode == 0
+    first = {file: file.read_text() for file in clone.rglob("*") if file.is_file() and file.name != "CHANGELOG.md"}
+    assert 'testImplementation("com.example:ottla-junit:7.8.9")' in first[clone / "README.md"]
+    (clone / "CHANGELOG.md").write_text("## 8.0.0 (unreleased)\n- Newer.\n")
+    assert prepare(clone, "8.0.0").stdout == "- Newer.\n"
+    for file, text in first.items():
+        assert file.read_text() == text.replace("7.8.9", "8.0.0"), file
+
+
+@pytest.mark.skipif(IS_RELEASED, reason="there is a release")
+def test_documents_name_nothing_published_before_the_first_release():
+    published = r"ghcr\.io|/releases\b|/ottla@v|install (--save-dev )?ottla(==|@|`|$)"
+    for file in ROOT / "README.md", *ROOT.glob("docs/**/*.md"):
+        visible = re.sub(r"(?s)<!--.*?-->", "", file.read_text())
+        assert file.name == "releasing.md" or not re.search(published, visible, re.MULTILINE), file
+
+
+def test_documents_of_a_release_keep_their_form(clone):
+    """The rules of tests/documents.rs must also hold in the commit of a release."""
+    assert prepare(clone, f"7.8.9 {FIRST_RELEASE}").returncode == 0
+    readme = (clone / "README.md").read_text()
+    assert len(readme.encode()) <= 6000 and re.search(r"(?m)^cargo run --release .*\ncargo test ", readme)
+    for file in clone / "README.md", *clone.glob("docs/**/*.md"):
+        text, before = file.read_text(), (ROOT / file.relative_to(clone)).read_text()
+        prose = re.sub(r"(?ms)^ *```.*?^ *```|^ *\|.*?$|\n(\n    [^\n]*)+", "", text)
+        assert [line for line in prose.splitlines() if len(line) > 120] == [], file
+        # A link may lead to any heading.
+        assert re.findall(r"(?m)^#+ .*", text) == re.findall(r"(?m)^#+ .*", before), file
 
 
 def test_release_without_new_notes_is_refused(clone):
@@ -97,7 +115,9 @@ def test_only_the_newest_release_moves_floating_tags(clone, others, is_latest, m
     floating = {"latest", "4.3.1"} if is_latest else set()
     assert set(re.findall(rf"--tag={IMAGE}:(\S+)", calls)) == {"7.8.9", "4.3.1-ottla-7.8.9"} | floating
     assert f"--draft=false --latest={str(is_latest).lower()}\n" in calls
-    assert re.search(r"npm publish .*--tag (\S+)", calls)[1] == ("latest" if is_latest else "release-v7.8")
+    tag = "latest" if is_latest else "release-v7.8"
+    packages = ["ottla-linux-x64", "ottla-linux-arm64", "ottla-darwin-arm64", "ottla"]
+    assert re.findall(r"npm publish .*--tag (.*)", calls) == [f"{tag} ./{name}-7.8.9.tgz" for name in packages]
     assert ("git push --force origin HEAD:refs/tags/v7\n" in calls) == moves_major
 
 
