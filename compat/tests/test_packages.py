@@ -17,9 +17,9 @@ import psutil
 import pytest
 import requests
 
-from harness import COMPAT, ROOT, Node, ottla, run
+from harness import COMPAT, ROOT, Node, free_port, ottla, run
 from harness.settings import read_properties
-from support import require, slow
+from support import require, slow, switching
 from support.licenses import assert_has_licenses
 
 SOURCES = ROOT / "packages"
@@ -51,16 +51,54 @@ def test_npm_package_passes_its_tests_and_recipes(packages):
 
 @all_builds
 def test_jar_passes_its_tests_and_recipes(packages):
-    # With a group of its own, other projects on this machine never get this jar in place of a release.
-    pom = re.sub("<groupId>.*<", "<groupId>ottla.tested<", find(packages, "*.pom").read_text(), count=1)
-    Path("tested.pom").write_text(pom)
     shutil.copytree(SOURCES / "java/example", ".", dirs_exist_ok=True)
     write_recipes(".java", "src/test/java")
-    jar = find(packages, "*.jar")
-    options = [f"-Dfile={jar}", f"-Dottla.version={jar.stem.removeprefix('ottla-junit-')}", f"-DargLine={JVM_OPTIONS}"]
-    output = maven("install:install-file test -DpomFile=tested.pom -Dottla.group=ottla.tested", options)
+    output = maven_with_jar(packages)
     assert re.search("Chaos has injected.*-Dottla.chaos=7", output)
     assert re.search(r"Tests run: [1-9]\d*, Failures: 0, Errors: 0, Skipped: 0\n", output)
+
+
+@pytest.mark.slow
+def test_reference_passes_the_tests_with_embedded_kafka(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    copy_spring_project(without="*WordCountTest.java")
+    assert "Tests run: 8, Failures: 0, Errors: 0, Skipped: 0\n" in maven("test", [f"-DargLine={JVM_OPTIONS}"])
+
+
+@pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
+@pytest.mark.parametrize("boot", ["3.2.12", "3.5.7", "4.0.0"])
+def test_tests_with_embedded_kafka_pass_after_the_guides_changes(packages, boot):
+    copy_spring_project(boot)
+    add_jar_to_spring_project()
+    for file in Path("src/test/java/shop").iterdir():
+        if file.name in switching.DIFFS:
+            switching.change(file)
+        else:
+            edit(file, "org.springframework.kafka.test.context.EmbeddedKafka;", "ottla.junit.EmbeddedOttla;")
+            edit(file, "@EmbeddedKafka", "@EmbeddedOttla")
+    output = maven_with_jar(packages)
+    assert "Tests run: 12, Failures: 0, Errors: 0, Skipped: 0\n" in output
+    assert "kafka.server" not in output
+
+
+@pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
+def test_state_of_kafka_streams_outlives_a_clear(packages):
+    copy_spring_project()
+    add_jar_to_spring_project()
+    output = maven_with_jar(packages, "-Dtest=*WordCountTest -Dmaven.test.failure.ignore")
+    assert "Tests run: 4, Failures: 2, Errors: 0" in output and output.count("but was: 2L") >= 2
+
+
+@pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
+def test_annotation_works_with_spring_boot_2_and_ottlas_own_bean(packages):
+    copy_spring_project("2.7.18", without="[!O]*Test.java")
+    add_jar_to_spring_project()
+    test = Path("src/test/java/shop/OrdersTest.java")
+    switching.change(test)
+    edit(test, "EmbeddedKafkaBroker kafka", "ottla.junit.OttlaBroker kafka")
+    edit(test, r'"check", "true", kafka', 'kafka.bootstrapServers(), "check", "true"')
+    edit(test, r"kafka.consumeFromAnEmbeddedTopic.*", 'consumer.subscribe(java.util.List.of("orders"));')
+    assert "Tests run: 1, Failures: 0, Errors: 0, Skipped: 0\n" in maven_with_jar(packages)
 
 
 @pytest.mark.parametrize("file", ["python/ottla/_log.py", "npm/log.js", "java/src/main/java/ottla/junit/Excerpt.java"])
@@ -113,7 +151,7 @@ def test_release_builds_a_wheel_without_maven(tmp_path):
     write_launcher(tmp_path / "mvn", "false")
     env = {"OTTLA_PACKAGES": tmp_path / "packages", "PATH": f"{tmp_path}:{os.environ['PATH']}"}
     assert "Packing the wheel" in run(ROOT / "scripts/release", "--only wheel --binary /bin/true", env=env).stderr
-    assert find(tmp_path, "packages/ottla*").suffix == ".whl"
+    assert {file.suffix for file in tmp_path.glob("packages/ottla*")} == {".whl"}
 
 
 @pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
@@ -155,6 +193,22 @@ def test_jest_shows_what_happened_during_a_failed_test_and_the_state_of_its_wait
         assert ("Exceeded timeout" in result.stderr) == (version == 29)
 
 
+@pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
+@pytest.mark.parametrize("version", [29, 30])
+def test_parallel_tests_of_jest_keep_their_records(packages, version):
+    install_npm(packages, f"jest@{version}")
+    shutil.copy("tests/jest/worker.js", "tests/jest/second-worker.js")
+
+    def jest(**config):
+        command = "node_modules/.bin/jest --no-cache --maxWorkers 2 --rootDir tests/jest --config"
+        return run(command, [json.dumps(config)], check=False, timeout=120).stderr
+
+    assert "Tests:       2 passed, 2 total" in jest(preset="ottla", testRegex="worker.js")
+    assert "add 'ottla/jest-worker.js'" in jest(globalSetup="ottla/jest-setup.js", testRegex="worker.js")
+    for preset in {}, {"preset": "ottla"}:
+        assert "Tests:       4 passed, 4 total" in jest(testRegex="concurrent.js", **preset)
+
+
 @full_builds
 def test_deb_and_archive_have_every_tool_under_kafkas_name(packages):
     architecture = run("dpkg --print-architecture").stdout.strip()
@@ -162,7 +216,7 @@ def test_deb_and_archive_have_every_tool_under_kafkas_name(packages):
     run("deb/usr/bin/ottla --version")
     if shutil.which("man"):
         assert "single node" in run("man -l deb/usr/share/man/man1/ottla.1.gz").stdout
-    run("tar --strip-components 1 -xf", find(packages, f"*-{MACHINE}-linux.tar.gz"))
+    run("tar --strip-components 1 -xf", find(packages, f"*-Linux-{MACHINE}.tar.gz"))
 
     def help_of(command):
         return run(command, "--help", check=False, stderr=subprocess.STDOUT).stdout
@@ -220,9 +274,10 @@ def test_wheel_works_on_arm_without_name_service_modules(packages):
 
 
 @arm_build
-def test_npm_package_works_on_arm(packages):
+def test_npm_package_works_on_arm(packages, monkeypatch):
+    monkeypatch.setenv("npm_config_cpu", "arm64")
     install_npm(packages)
-    emulate("node_modules/ottla/bin/ottla-arm64")
+    emulate("node_modules/ottla-linux-arm64/ottla")
     run("node --eval", ["Object.defineProperty(process, 'arch', { value: 'arm64' }); require('./tests/lifecycle.js')"])
 
 
@@ -233,7 +288,7 @@ def test_deb_and_jar_have_the_program_for_arm(packages):
     run("dpkg-deb --extract", deb, "deb")
     run("qemu-aarch64-static deb/usr/bin/ottla --version")
     run("jar --extract --file", find(packages, "*.jar"))
-    run("cmp ottla/junit/ottla-aarch64 deb/usr/bin/ottla")
+    run("cmp ottla/junit/ottla-Linux-aarch64 deb/usr/bin/ottla")
 
 
 @pytest.fixture
@@ -244,6 +299,7 @@ def packages(request, tmp_path, monkeypatch):
     monkeypatch.delenv("OTTLA_CHAOS", raising=False)
     # The packages must use the program that they contain.
     monkeypatch.delenv("OTTLA", raising=False)
+    monkeypatch.delenv("OTTLA_PROGRAM", raising=False)
     return directory
 
 
@@ -253,11 +309,10 @@ def libraries(tmp_path_factory):
     output = tmp_path_factory.mktemp("libraries")
     script = write_launcher(output / "ottla", f'"{ottla()}"')
     run([sys.executable], SOURCES / "python/wheel.py", script, "0.0.0", MACHINE, output)
-    npm = shutil.copytree(SOURCES / "npm", output / "package")
-    run("install -D", script, npm / f"bin/ottla-{run('node --print process.arch').stdout.strip()}")
-    run("tar -czf ottla-0.0.0.tgz package", cwd=output)
+    run("install -D", script, output / f"npm/linux-{run('node --print process.arch').stdout.strip()}")
+    run(SOURCES / "npm/pack", output / "npm", "0.0.0", output, ROOT / "NOTICE")
     java = shutil.copytree(SOURCES / "java", output / "java", ignore=shutil.ignore_patterns("target"))
-    run("install -D", script, java / f"src/main/resources/ottla/junit/ottla-{MACHINE}")
+    run("install -D", script, java / f"src/main/resources/ottla/junit/ottla-Linux-{MACHINE}")
     maven("package -f", java)
     shutil.copy(find(java, "target/*.jar"), output)
     shutil.copy(java / "pom.xml", output / "ottla-junit-0.0.0.pom")
@@ -298,18 +353,51 @@ def write_recipes(suffix, directory="."):
 def install_python(*wheels):
     clients = [f"-r{COMPAT}/clients/{name}/requirements.txt" for name in ("kafka-python", "confluent-kafka-python")]
     run("python3 -m venv venv")
-    run("venv/bin/pip install pytest pytest-timeout", clients, wheels)
+    run("venv/bin/pip install pytest pytest-timeout pytest-xdist pytest-run-parallel", clients, wheels)
     shutil.copytree(SOURCES / "python/tests", "tests")
 
 
 def install_npm(packages, tools=""):
     options = "--prefix . --no-audit --no-fund --ignore-scripts --prefer-offline"
-    run("npm install kafkajs@2.2.4", find(packages, "*.tgz"), tools, options)
+    run("npm install --save-optional", list(packages.glob("*.tgz")), options)
+    run("npm install kafkajs@2.2.4", tools, options)
     shutil.copytree(SOURCES / "npm/tests", "tests")
 
 
 def maven(*args):
     return run("mvn -B", *args, env={"MAVEN_OPTS": JVM_OPTIONS}, stderr=subprocess.STDOUT).stdout
+
+
+def maven_with_jar(packages, *args):
+    """Runs the tests of a project whose pom takes the jar's coordinates from two properties."""
+    # With a group of its own, other projects on this machine never get this jar in place of a release.
+    pom = re.sub("<groupId>.*<", "<groupId>ottla.tested<", find(packages, "*.pom").read_text(), count=1)
+    Path("tested.pom").write_text(pom)
+    jar = find(packages, "*.jar")
+    options = [f"-Dfile={jar}", f"-Dottla.version={jar.stem.removeprefix('ottla-junit-')}", f"-DargLine={JVM_OPTIONS}"]
+    return maven("install:install-file test -DpomFile=tested.pom -Dottla.group=ottla.tested", options, *args)
+
+
+def copy_spring_project(boot="3.5.7", without=""):
+    shutil.copytree(COMPAT / "clients/embedded-kafka", ".", dirs_exist_ok=True, ignore=shutil.ignore_patterns(without))
+    edit(Path("pom.xml"), "3.5.7", boot)
+    if boot.startswith("4."):
+        edit(
+            Path("pom.xml"), "kafka</groupId><artifactId>spring-kafka<", "boot</groupId><artifactId>spring-boot-kafka<"
+        )
+    port = free_port(2)
+    for file in Path("src/test").rglob("ContextsTest.java"):
+        edit(file, r"\b909([23])\b", lambda match: str(port + int(match[1]) - 2))
+
+
+def add_jar_to_spring_project():
+    switching.change(Path("pom.xml"))
+    tested = r"<groupId>${ottla.group}\1<version>${ottla.version}<"
+    edit(Path("pom.xml"), "<groupId>[^<]*(</groupId><artifactId>ottla-junit</artifactId>)<version>[^<]*<", tested)
+
+
+def edit(file, pattern, replacement):
+    file.write_text(re.sub(pattern, replacement, file.read_text()))
 
 
 def action(downloads, **inputs):

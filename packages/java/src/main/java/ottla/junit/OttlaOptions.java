@@ -16,6 +16,7 @@ public final class OttlaOptions {
     private Path fixturesDir = Path.of("");
     private String chaos;
     private boolean schemaRegistry;
+    private boolean ignoresUnknownSettings;
 
     /** Adds settings of Kafka's {@code server.properties}. */
     public OttlaOptions settings(Map<String, ?> settings) {
@@ -75,6 +76,27 @@ public final class OttlaOptions {
         return copy;
     }
 
+    /** Adds those of the settings that have no value yet. */
+    OttlaOptions defaults(Map<String, ?> settings) {
+        OttlaOptions copy = copy();
+        settings.forEach(copy.settings::putIfAbsent);
+        return copy;
+    }
+
+    OttlaOptions ignoringUnknownSettings() {
+        OttlaOptions copy = copy();
+        copy.ignoresUnknownSettings = true;
+        return copy;
+    }
+
+    boolean ignoresUnknownSettings() {
+        return ignoresUnknownSettings;
+    }
+
+    boolean sets(String key) {
+        return settings.containsKey(key);
+    }
+
     OptionalLong chaosSeed() {
         return Chaos.seed(chaos);
     }
@@ -84,8 +106,9 @@ public final class OttlaOptions {
         if (brokers == 1) {
             arguments.add("--override=listeners=PLAINTEXT://127.0.0.1:0");
         } else {
-            arguments.addAll(List.of("cluster", "--brokers=" + brokers, "--port=0", "--http=127.0.0.1:0"));
+            arguments.addAll(List.of("cluster", "--brokers=" + brokers, "--port=0"));
         }
+        arguments.add("--http=" + settings.getOrDefault("ottla.http.listener", "127.0.0.1:0"));
         // The broker ends when its standard input closes, so it also ends if the JVM is killed.
         arguments.addAll(List.of("--memory", "--until-input-ends", "--test-controls=127.0.0.1:0"));
         arguments.add("--fixtures-dir=" + fixturesDir.toAbsolutePath());
@@ -110,6 +133,7 @@ public final class OttlaOptions {
         copy.fixturesDir = fixturesDir;
         copy.chaos = chaos;
         copy.schemaRegistry = schemaRegistry;
+        copy.ignoresUnknownSettings = ignoresUnknownSettings;
         return copy;
     }
 }
