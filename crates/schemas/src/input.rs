@@ -50,7 +50,7 @@ pub(crate) fn read(json: &str) -> Result<Json, Error> {
 /// A number, or the name of a value for which JSON has no number.
 pub(crate) fn double(value: &Json) -> Option<f64> {
     match value {
-        Json::Float(number) => Some(*number),
+        Json::Float(number, _) => Some(*number),
         Json::Integer(digits) => digits.parse().ok(),
         Json::String(name) if matches!(&**name, "NaN" | "Infinity" | "-Infinity") => name.parse().ok(),
         _ => None,
@@ -90,8 +90,7 @@ impl Refusal {
         let found = match found {
             Json::Null => "null".into(),
             Json::Boolean(boolean) => boolean.to_string(),
-            Json::Integer(digits) => excerpt(digits),
-            Json::Float(number) => format!("{number:?}"),
+            Json::Integer(digits) | Json::Float(_, digits) => excerpt(digits),
             Json::String(text) => format!("{:?}", excerpt(text)),
             Json::Array(_) => "an array".into(),
             Json::Object(_) => "an object".into(),

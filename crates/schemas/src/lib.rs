@@ -214,6 +214,12 @@ impl Schema {
         schema.decode_all_fields(payload, budget).ok()
     }
 
+    /// The name of the Protobuf message that a record has.
+    pub fn message_of(&self, payload: &[u8]) -> Option<&str> {
+        let Parsed::Protobuf(schema) = &self.0 else { return None };
+        schema.message_of(payload)
+    }
+
     pub fn is_avro(&self) -> bool {
         matches!(self.0, Parsed::Avro(_))
     }

@@ -1,12 +1,14 @@
-//! Turns Avro's binary encoding into its JSON encoding.
+//! Turns Avro's binary encoding into its JSON encoding, except that [logical types](super::logical) are converted.
 //!
 //! An item can take no bytes of the record, but it always adds to the output. So the limit of the output ends every loop.
 
 use super::deeper;
+use super::logical::{Decimal, Logical, decimal_text, duration_text};
 use super::model::{Body, Model, Primitive, Type};
 use super::output::Output;
 use crate::limits::BYTES_PER_STEP;
 use crate::{Budget, Error, MAX_DECODED_BYTES};
+use apache_avro::Uuid;
 
 pub(super) fn decode(model: &Model, payload: &[u8], budget: &Budget) -> Result<String, Error> {
     let mut decoder = Decoder {
@@ -17,7 +19,10 @@ pub(super) fn decode(model: &Model, payload: &[u8], budget: &Budget) -> Result<S
     };
     let decoded = match &model.root {
         // Confluent's serializers write these without a length.
-        Type::Primitive(Primitive::Bytes, _) => decoder.out.bytes(payload),
+        Type::Primitive(Primitive::Bytes, _) => match Logical::of(model, &model.root, budget)? {
+            Some(logical) => decoder.logical_bytes(logical, payload),
+            None => decoder.out.bytes(payload),
+        },
         // Bytes after the value are ignored, as by Java's deserializer.
         root => decoder.value(root, 0),
     };
@@ -35,6 +40,9 @@ struct Decoder<'a> {
 impl Decoder<'_> {
     fn value(&mut self, schema: &Type, depth: usize) -> Result<(), Error> {
         self.budget.spend(1)?;
+        if let Some(logical) = Logical::of(self.model, schema, self.budget)? {
+            return self.logical(logical);
+        }
         match schema {
             Type::Primitive(primitive, _) => self.primitive(*primitive),
             Type::Array(items, _) => self.blocks(items, false, deeper(depth)?),
@@ -51,6 +59,43 @@ impl Decoder<'_> {
                 }
             },
         }
+    }
+
+    fn logical(&mut self, logical: Logical) -> Result<(), Error> {
+        let Decoder { input, out, .. } = self;
+        match logical {
+            Logical::Decimal(Decimal {
+                size: Some(size),
+                scale,
+                ..
+            }) => out.literal(&decimal_text(input.take(size)?, scale, self.budget)?),
+            Logical::Decimal(_) | Logical::BigDecimal => {
+                let bytes = input.bytes()?;
+                self.logical_bytes(logical, bytes)
+            }
+            Logical::TextUuid => self.primitive(Primitive::String),
+            Logical::FixedUuid => out.string(&Uuid::from_bytes(input.array()?).to_string()),
+            Logical::Duration => out.literal(&duration_text(input.take(12)?)),
+            Logical::Clock(clock, unit) => {
+                let units = input.long()?;
+                match clock.text(unit, units) {
+                    Some(text) => out.string(&text),
+                    None => out.literal(&units.to_string()),
+                }
+            }
+        }
+    }
+
+    /// Only the two kinds of decimals are based on bytes.
+    fn logical_bytes(&mut self, logical: Logical, bytes: &[u8]) -> Result<(), Error> {
+        let (unscaled, scale) = match logical {
+            Logical::Decimal(decimal) => (bytes, decimal.scale),
+            _ => {
+                let mut parts = Input(bytes);
+                (parts.bytes()?, parts.long()?)
+            }
+        };
+        self.out.literal(&decimal_text(unscaled, scale, self.budget)?)
     }
 
     fn primitive(&mut self, primitive: Primitive) -> Result<(), Error> {

@@ -1,8 +1,9 @@
 //! Turns JSON into a value of `apache_avro`, which encodes it. Unlike in Avro's JSON encoding, a union's value needs no
-//! wrapper, and a field with a default may be missing.
+//! wrapper, a field with a default may be missing, and [logical types](super::logical) are converted.
 //!
 //! The library's own `Value::resolve` reads no wrappers, drops unknown fields, and tries branches without a budget.
 
+use super::logical::Logical;
 use super::model::{Body, Field, Model, Primitive, Type};
 use super::reduction::unusable;
 use super::spend_on_name;
@@ -16,6 +17,8 @@ use std::collections::HashMap;
 
 /// It bounds the memory of the library's tree, which defaults can make much larger than the JSON.
 const STEPS_PER_VALUE: usize = 4;
+/// A few characters can stand for a decimal of hundreds of bytes.
+const STEPS_PER_CONVERSION: usize = 50;
 
 pub(super) fn encode(model: &Model, reduced: &Schema, json: &Json, budget: &Budget) -> Result<Vec<u8>, Error> {
     let converter = Converter {
@@ -39,15 +42,19 @@ pub(super) fn encode(model: &Model, reduced: &Schema, json: &Json, budget: &Budg
 struct Converter<'a> {
     model: &'a Model,
     budget: &'a Budget,
-    /// In a default, a union's value never has a wrapper, and belongs to the first branch that fits.
+    /// In a default, logical types do not count. A union's value has no wrapper there, and gets the first branch that fits.
     in_default: bool,
 }
 
 impl Converter<'_> {
     fn value(&self, schema: &Type, value: &Json, depth: usize) -> Result<Value, Refusal> {
         self.budget.spend(STEPS_PER_VALUE)?;
-        if let Json::String(text) | Json::Integer(text) = value {
+        if let Json::String(text) | Json::Integer(text) | Json::Float(_, text) = value {
             self.budget.spend(text.len() / BYTES_PER_STEP)?;
+        }
+        if let Some(logical) = Logical::of(self.model, schema, self.budget)?.filter(|_| !self.in_default) {
+            self.budget.spend(STEPS_PER_CONVERSION)?;
+            return logical.encode(value);
         }
         match (schema, value) {
             (Type::Primitive(kind, _), _) => {

@@ -12,6 +12,7 @@
 mod compatibility;
 mod decoder;
 mod encoding;
+mod logical;
 mod model;
 mod output;
 mod parser;

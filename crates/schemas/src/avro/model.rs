@@ -24,7 +24,7 @@ impl Model {
 }
 
 /// One use of a type, with its custom properties. A logical type is only a property: it affects neither compatibility
-/// nor the encoding.
+/// nor the binary encoding.
 pub(super) enum Type {
     Primitive(Primitive, Members),
     Array(Box<Type>, Members),

@@ -95,7 +95,7 @@ impl Output {
             Json::Null => self.literal("null"),
             Json::Boolean(boolean) => self.literal(&boolean.to_string()),
             Json::Integer(digits) => self.literal(digits),
-            Json::Float(number) => self.float(number),
+            Json::Float(number, _) => self.float(number),
             Json::String(string) => self.string(string),
             Json::Array(items) => {
                 self.open("[")?;

@@ -215,7 +215,10 @@ impl Parser<'_> {
         };
         let default = match (&schema, members.take("default")) {
             (Type::Primitive(Primitive::Float | Primitive::Double, _), Some(Json::String(text))) => {
-                Some(quoted_float(&text).map_or(Json::String(text), Json::Float))
+                Some(match quoted_float(&text) {
+                    Some(number) => Json::Float(number, text),
+                    None => Json::String(text),
+                })
             }
             (_, default) => default,
         };

@@ -12,7 +12,8 @@ pub(crate) enum Json {
     Null,
     Boolean(bool),
     Integer(Box<str>),
-    Float(f64),
+    /// The text has all digits, for decimals.
+    Float(f64, Box<str>),
     String(Box<str>),
     Array(Vec<Json>),
     Object(Members),
@@ -23,6 +24,10 @@ pub(crate) enum Json {
 pub(crate) struct Members(pub Vec<(Box<str>, Json)>);
 
 impl Members {
+    pub fn get(&self, key: &str) -> Option<&Json> {
+        self.0.iter().find(|member| &*member.0 == key).map(|member| &member.1)
+    }
+
     pub fn take(&mut self, key: &str) -> Option<Json> {
         let position = self.0.iter().position(|member| &*member.0 == key)?;
         Some(self.0.remove(position).1)
@@ -125,7 +130,9 @@ impl<'a> Reader<'a> {
             _ if serde_json::from_str::<&serde_json::value::RawValue>(word).is_err() => {
                 return Err(self.expected("a value"));
             }
-            _ if word.contains(['.', 'e', 'E']) => Json::Float(word.parse().map_err(|_| self.expected("a number"))?),
+            _ if word.contains(['.', 'e', 'E']) => {
+                Json::Float(word.parse().map_err(|_| self.expected("a number"))?, word.into())
+            }
             _ => Json::Integer(word.into()),
         };
         self.position += word.len();

@@ -200,7 +200,7 @@ fn fits_primitive(primitive: Primitive, value: &Json) -> bool {
         (Primitive::Long, Json::Integer(digits)) => digits.parse::<i64>().is_ok(),
         (Primitive::Null, Json::Null)
         | (Primitive::Boolean, Json::Boolean(_))
-        | (Primitive::Float | Primitive::Double, Json::Integer(_) | Json::Float(_))
+        | (Primitive::Float | Primitive::Double, Json::Integer(_) | Json::Float(..))
         | (Primitive::Bytes | Primitive::String, Json::String(_)) => true,
         _ => false,
     }

@@ -144,6 +144,10 @@ impl ProtobufSchema {
         record::decode(self, payload, true, budget)
     }
 
+    pub(crate) fn message_of(&self, mut payload: &[u8]) -> Option<&str> {
+        record::addressed_message(&self.file.package, &mut payload).map(|message| &*message.full_name)
+    }
+
     pub(crate) fn encode(&self, json: &str, message: Option<&str>, budget: &Budget) -> Result<Vec<u8>, Error> {
         Ok(record_encoding::encode(self, &input::read(json)?, message, budget)?)
     }

@@ -44,7 +44,7 @@ pub fn decode(schema: &ProtobufSchema, mut payload: &[u8], all_fields: bool, bud
     written.map(|()| writer.json)
 }
 
-fn addressed_message<'a>(mut message: &'a Message, payload: &mut &[u8]) -> Option<&'a Message> {
+pub fn addressed_message<'a>(mut message: &'a Message, payload: &mut &[u8]) -> Option<&'a Message> {
     let mut next = || usize::try_from(scalar::unzigzag(decode_varint(payload).ok()?)).ok();
     let count = next()?;
     if count == 0 {

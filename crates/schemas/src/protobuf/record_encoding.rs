@@ -71,7 +71,7 @@ fn to_serde(json: &Json, depth: usize, budget: &Budget) -> Result<Value, Refusal
         Json::Null => Value::Null,
         Json::Boolean(boolean) => Value::Bool(*boolean),
         Json::Integer(digits) => Value::Number(digits.parse().map_err(|_| too_large())?),
-        Json::Float(number) => Value::Number(Number::from_f64(*number).ok_or_else(too_large)?),
+        Json::Float(number, _) => Value::Number(Number::from_f64(*number).ok_or_else(too_large)?),
         Json::String(text) => Value::from(&**text),
         Json::Array(items) => (items.iter().enumerate())
             .map(|(index, item)| inner(item).map_err(|refusal| refusal.in_item(index)))

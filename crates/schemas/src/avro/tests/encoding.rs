@@ -12,6 +12,7 @@ fn decoded_records_are_encoded_to_the_same_bytes() {
         ("'long'", b"\xfd\xff\xff\xff\xff\xff\xff\xff\xff\x01"),
         ("{'type':'long','logicalType':'timestamp-millis'}", &[2]),
         ("[{'type':'bytes','logicalType':'decimal','precision':4}]", &[0, 2, 200]),
+        ("{'type':'bytes','logicalType':'decimal','precision':4}", &[200]),
         ("'float'", &f32::MAX.to_le_bytes()),
         ("'double'", &f64::NEG_INFINITY.to_le_bytes()),
         ("'double'", &(-0.0f64).to_le_bytes()),

@@ -4,6 +4,7 @@ mod compatibility;
 mod decoding;
 mod encoding;
 mod limits;
+mod logical;
 mod parsing;
 
 use crate::{Budget, Dependency, Direction, Error, Format, Incompatibility, Origin, Schema, Source};
