@@ -9,6 +9,7 @@ from base64 import b64encode
 
 import pytest
 import requests
+from confluent_kafka import Producer
 
 from harness import KAFKA, Cluster, Node, Process, ottla, run, wait_for_value, wait_until
 from harness.settings import REPLICATED
@@ -41,6 +42,21 @@ CONDITIONS = {
     "field with 64 bits": ({"field": f"serial={2**60 + 1}"}, lambda r: str(2**60 + 1) in value(r)),
     "nested field": ({"field": "to.city=Zürich"}, lambda r: '"to": {"city": "Zürich"}' in value(r)),
     "field beyond 16 KiB": ({"field": "to.city=far away"}, lambda r: "far away" in value(r)),
+    "field by JSONPath": ({"field": "$['to'].city=Oslo"}, lambda r: "Oslo" in value(r)),
+    "field of one item": ({"field": "items[1].sku=B"}, lambda r: r.get("key") == "cart"),
+    "several fields": ({"field": ["to.city=Oslo", "$.id=3"]}, lambda r: r.get("key") == "order-3"),
+    "several texts": ({"text": ["Oslo", "span-12"]}, lambda r: r.get("key") == "order-12"),
+    "field in any case": (
+        {"field": "TO.city=ZÜRICH", "ignore_case": True},
+        lambda r: 'to": {"city": "z' in value(r).lower(),
+    ),
+    "others in any case": (
+        {"key": "ORDER-1", "text": "zÜrich", "header": "Trace=SPAN-1", "ignore_case": True},
+        lambda r: r.get("key") == "order-1",
+    ),
+    "int and long as the key": ({"key": "102999"}, lambda r: value(r) == "number"),
+    "long that begins like a schema id": ({"key": str(START)}, lambda r: value(r) == "large number"),
+    "header of Spring": ({"header": "kafka_dlt-original-offset=17"}, lambda r: r.get("key") == "cart"),
     "since": ({"since": START + 20}, lambda r: r["timestamp"] >= START + 20),
     "until": ({"until": START + 20}, lambda r: r["timestamp"] < START + 20),
     "all must hold": (
@@ -80,6 +96,31 @@ def test_no_match_differs_from_an_error(broker, orders):
     for query in {"topic": "unknown"}, {"topic": "orders", "partition": 3}, {"topic": "orders", "since": "soon"}:
         assert run(command(broker, query), check=False).returncode == 2, query
     assert not broker.partitions("unknown")
+
+
+@pytest.mark.parametrize("field", ["id>=1", "$..id=1", "items[-1].sku=B", "id=1 AND to.city=Oslo", "id = 1", "id"])
+def test_condition_that_is_not_understood_is_refused(broker, orders, field):
+    result = run(command(broker, {"topic": "orders", "field": field}), check=False)
+    assert result.returncode == 2 and "not a valid condition" in result.stderr
+    if broker.kind == "ottla":
+        assert post_to_page(broker, "search", topic="orders", field=field).status_code == 400
+
+
+def test_newest_come_first_across_partitions_and_sizes_of_records(enter):
+    broker = enter(Node(PAGE | {"log.segment.bytes": 1 << 20}))
+    broker.create_topic("t", "--partitions 3")
+    producer = Producer(broker.client_config())
+    for number in range(6000):
+        # Windows that suit the small records at the end are too large for those before them.
+        size = 100_000 if 1000 < number < 1200 else 10
+        producer.produce("t", bytes(size), str(number), number % 3 if number > 1200 else 0, timestamp=START + number)
+    assert producer.flush(60) == 0
+    times, horizon = [], START + 6000
+    for answer in search_answers(broker, topic="t", newestFirst=True, count=150):
+        found = [message["time"] for message in answer["messages"]]
+        assert max(found, default=0) <= horizon
+        times, horizon = times + found, answer["horizon"]
+    assert sorted(times) == list(range(START, START + 6000))
 
 
 def test_time_may_be_a_date_or_an_age(broker, orders):
@@ -252,6 +293,12 @@ def orders(broker, java):
         record("", ""),
         record(None, 'not JSON: "Zürich"\n', headers=[("trace", "other"), ("trace", "span-2"), ("retry-at", "1")]),
         record(b"\xfe", b"\xff binary"),
+        record(
+            "cart", '{"items": [{"sku": "A"}, {"sku": "B"}]}', headers=[("kafka_dlt-original-offset", (17).to_bytes(8))]
+        ),
+        record("other cart", '{"items": [{"sku": "B"}, {"sku": "A"}]}'),
+        *(record((102_999).to_bytes(size), "number") for size in (4, 8)),
+        record(START.to_bytes(8), "large number"),
         record("return", '{"from": {"city": "Zürich", "id": 1}}'),
     ]
     for number in range(30):
@@ -288,11 +335,15 @@ def assert_page_finds(broker, expected, **query):
     def marks(found):
         return found["partition"], found["offset"], found["aborted"], found.get("undecided", False)
 
+    query["ignoreCase"] = query.pop("ignore_case", False)
     answers = search_answers(broker, lines=True, **query)
     assert parse(line for answer in answers for line in answer["lines"]) == expected
     # With this count, calls end in the middle of batches and transactions.
     answers = search_answers(broker, count=7, **query)
     messages = by_partition(message for answer in answers for message in answer["messages"])
+    assert list(map(marks, messages)) == list(map(marks, expected))
+    answers = search_answers(broker, count=7, newestFirst=True, **query)
+    messages = by_partition(reversed([message for answer in answers for message in answer["messages"]]))
     assert list(map(marks, messages)) == list(map(marks, expected))
 
 
@@ -303,7 +354,8 @@ def search(broker, **query):
 
 
 def command(broker, query):
-    options = [f"--{name.replace('_', '-')}" + ("" if given is True else f"={given}") for name, given in query.items()]
+    pairs = [(name, one) for name, given in query.items() for one in (given if isinstance(given, list) else [given])]
+    options = [f"--{name.replace('_', '-')}" + ("" if given is True else f"={given}") for name, given in pairs]
     return [ottla(), *broker.with_bootstrap("search", options)]
 
 

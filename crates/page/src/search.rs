@@ -7,6 +7,7 @@ use crate::messages::{MAX_BATCH_BYTES, MAX_BYTES, MAX_MESSAGES};
 use crate::schemas::Schemas;
 use crate::{Answer, Page, short, to_json};
 use ottla_search::{Conditions, Counts, Cursor, Decoder, Found, Search};
+use ottla_types::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -31,6 +32,8 @@ struct SearchStep {
     messages: Vec<Message>,
     lines: Vec<String>,
     cursor: Option<Cursor>,
+    /// If the newest come first: the matches from this time on can be shown, because later steps find only older ones.
+    horizon: Option<Timestamp>,
     /// The offsets that this step has read, and those after it.
     passed: i64,
     left: i64,
@@ -76,6 +79,7 @@ pub async fn step(page: &Page, cluster: &mut Cluster, form: SearchForm, schemas:
     to_json(&SearchStep {
         messages,
         lines,
+        horizon: cursor.horizon().filter(|_| form.conditions.newest_first),
         cursor: (left > 0).then_some(cursor),
         passed: before - left,
         left,

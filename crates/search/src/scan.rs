@@ -1,8 +1,10 @@
 //! Reads one partition after the other, each from its oldest record to the end that it had when the search began.
+//! `newest.rs` has the opposite order.
 
 use crate::decoder::{Decoded, Decoder};
 use crate::filter::{Conditions, Filter};
 use crate::found::Found;
+use crate::newest::{FIRST_WINDOW, MAX_EXACT};
 use crate::piece::{Outcome, Piece};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
@@ -11,19 +13,52 @@ use ottla_client::client::producer::partitioner;
 use ottla_client::hosting::EncodedPart;
 use ottla_records::{Batch, RecordCursor};
 use ottla_system::Instant;
-use ottla_types::{ErrorCode, NodeId, Offset, PartitionId};
+use ottla_types::{ErrorCode, NodeId, Offset, PartitionId, Timestamp};
 use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 const STEP_TIME: Duration = Duration::from_secs(1);
-const FETCH_BYTES: i32 = 1 << 20;
+pub(crate) const FETCH_BYTES: i32 = 1 << 20;
 
 /// What is left of a search. It may come from a browser, so its numbers can be anything.
 #[derive(Serialize, Deserialize)]
 pub struct Cursor {
     topic_id: String,
-    rest: VecDeque<(PartitionId, Offset, Offset)>,
+    rest: VecDeque<Rest>,
+}
+
+/// The offsets of one partition that are still to be read. As JSON it is a list, because a topic may have thousands.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+#[serde(from = "CompactRest", into = "CompactRest")]
+pub(crate) struct Rest {
+    pub index: PartitionId,
+    pub next: Offset,
+    pub end: Offset,
+    /// If the newest come first: the number of offsets for the next turn, and the time of the last record read.
+    pub window: i64,
+    pub time: Option<Timestamp>,
+}
+
+type CompactRest = (PartitionId, Offset, Offset, i64, Option<Timestamp>);
+
+impl From<CompactRest> for Rest {
+    fn from((index, next, end, window, time): CompactRest) -> Rest {
+        Rest {
+            index,
+            next,
+            end,
+            window,
+            time,
+        }
+    }
+}
+
+impl From<Rest> for CompactRest {
+    fn from(rest: Rest) -> CompactRest {
+        (rest.index, rest.next, rest.end, rest.window, rest.time)
+    }
 }
 
 impl Cursor {
@@ -31,8 +66,22 @@ impl Cursor {
     pub fn left(&self) -> i64 {
         self.rest
             .iter()
-            .map(|(_, next, end)| end.saturating_sub(*next).max(0))
+            .map(|rest| rest.end.saturating_sub(rest.next).max(0))
             .fold(0, i64::saturating_add)
+    }
+
+    /// If the newest come first, no record that is left is newer than this, unless timestamps are out of order.
+    pub fn horizon(&self) -> Option<Timestamp> {
+        self.rest.iter().map(|rest| rest.time.unwrap_or(MAX_EXACT)).max()
+    }
+
+    fn take_newest(&mut self) -> Option<Rest> {
+        let horizon = self.horizon();
+        let newest = self
+            .rest
+            .iter()
+            .position(|rest| rest.time.or(Some(MAX_EXACT)) == horizon)?;
+        self.rest.remove(newest)
     }
 }
 
@@ -47,14 +96,7 @@ pub struct Counts {
 }
 
 /// Gets each match, and returns whether the step should go on.
-type Visit<'a> = &'a mut (dyn FnMut(Found<'_>) -> bool + Send);
-
-/// The offsets of one partition that are still to be read.
-struct Rest {
-    partition: TopicPartition,
-    next: Offset,
-    end: Offset,
-}
+pub(crate) type Visit<'a> = &'a mut (dyn FnMut(Found<'_>) -> bool + Send);
 
 pub struct Search<'a> {
     client: &'a mut Client,
@@ -109,13 +151,13 @@ impl<'a> Search<'a> {
             .into_iter()
             .zip(starts)
             .zip(ends)
-            .map(|((index, start), end)| (index, start, end));
-        let mut rest = Vec::from_iter(all.filter(|(_, start, end)| (0..*end).contains(start)));
+            .map(|((index, start), end)| Rest::from((index, start, end, FIRST_WINDOW, None)));
+        let mut rest = Vec::from_iter(all.filter(|rest| (0..rest.end).contains(&rest.next)));
         // Java's partition for the key comes first. Other clients choose other ones.
         let likely = key
             .as_ref()
             .map(|key| partitioner::of_key(key.as_bytes(), leaders.len()));
-        rest.sort_by_key(|(index, ..)| Some(*index as usize) != likely);
+        rest.sort_by_key(|rest| Some(rest.index as usize) != likely);
         Ok(Cursor {
             topic_id,
             rest: rest.into(),
@@ -133,41 +175,70 @@ impl<'a> Search<'a> {
             ));
         }
         self.deadline = Instant::now() + STEP_TIME;
-        while self.has_time()
-            && let Some((index, next, end)) = cursor.rest.pop_front()
-        {
-            let mut rest = Rest {
-                partition: TopicPartition::new(&self.filter.conditions.topic, index),
-                next,
-                end,
+        let is_newest_first = self.conditions().newest_first;
+        while self.has_time() {
+            let next = if is_newest_first {
+                cursor.take_newest()
+            } else {
+                cursor.rest.pop_front()
             };
-            if let Err(error) = self
-                .scan_piece(leaders.get(&index).copied().unwrap_or(-1), &mut rest, visit)
-                .await
+            let Some(mut rest) = next else { break };
+            let leader = leaders.get(&rest.index).copied().unwrap_or(-1);
+            let mut scanned = if is_newest_first {
+                self.scan_window(leader, &mut rest, cursor.rest.len() + 1, visit).await
+            } else {
+                self.scan_piece(leader, &mut rest, visit).await
+            };
+            if scanned
+                .as_ref()
+                .is_err_and(|error| error.code == ErrorCode::OffsetOutOfRange)
             {
-                cursor.rest.push_back((index, rest.next, end));
-                return Err(ClientError::new(
-                    error.code,
-                    format!("{} cannot be searched: {error}", rest.partition),
-                ));
+                scanned = self.skip_missing(&mut rest).await;
             }
-            if rest.next < end {
-                cursor.rest.push_front((index, rest.next, end));
+            if let Err(error) = scanned {
+                cursor.rest.push_back(Rest { time: Some(-1), ..rest });
+                let message = format!("{} cannot be searched: {error}", self.partition(rest.index));
+                return Err(ClientError::new(error.code, message));
+            }
+            if rest.next < rest.end {
+                cursor.rest.push_front(rest);
             }
         }
         Ok(())
     }
 
-    fn has_time(&self) -> bool {
+    pub(crate) fn conditions(&self) -> &Conditions {
+        self.filter.conditions
+    }
+
+    pub(crate) fn has_time(&self) -> bool {
         Instant::now() < self.deadline
+    }
+
+    pub(crate) fn end_step(&mut self) {
+        self.deadline = Instant::now();
+    }
+
+    fn partition(&self, index: PartitionId) -> TopicPartition {
+        TopicPartition::new(&self.conditions().topic, index)
+    }
+
+    pub(crate) async fn fetch(&mut self, leader: NodeId, rest: &Rest, from: Offset) -> Result<Piece, ClientError> {
+        let partition = self.partition(rest.index);
+        Piece::fetch(self.client, leader, &partition, from, FETCH_BYTES).await
+    }
+
+    /// `None` if the batch is damaged or too large.
+    pub(crate) fn plain_body<'b>(&self, batch: &Batch<'b>) -> Option<Cow<'b, [u8]>> {
+        batch
+            .plain_body(self.max_batch_bytes)
+            .ok()
+            .filter(|_| batch.is_intact())
     }
 
     async fn scan_piece(&mut self, leader: NodeId, rest: &mut Rest, visit: Visit<'_>) -> Result<(), ClientError> {
         let from = rest.next;
-        let piece = match Piece::fetch(self.client, leader, &rest.partition, from, FETCH_BYTES).await {
-            Err(error) if error.code == ErrorCode::OffsetOutOfRange => return self.skip_missing(rest).await,
-            piece => piece?,
-        };
+        let piece = self.fetch(leader, rest, from).await?;
         for (batch, outcome) in piece.batches() {
             match outcome {
                 // All before the end was decided when the search began. A new leader may not know that yet.
@@ -182,10 +253,7 @@ impl<'a> Search<'a> {
             tokio::task::consume_budget().await;
         }
         if rest.next == from {
-            return Err(ClientError::new(
-                ErrorCode::OffsetNotAvailable,
-                format!("Its leader sends nothing from offset {from} on."),
-            ));
+            return Err(nothing_from(from));
         }
         Ok(())
     }
@@ -193,7 +261,7 @@ impl<'a> Search<'a> {
     /// Retention may delete records during a search. A log that has lost its end makes the result incomplete.
     async fn skip_missing(&mut self, rest: &mut Rest) -> Result<(), ClientError> {
         let start = self
-            .offsets(&[rest.partition.index], EARLIEST)
+            .offsets(&[rest.index], EARLIEST)
             .await?
             .pop()
             .filter(|start| *start > rest.next);
@@ -217,11 +285,7 @@ impl<'a> Search<'a> {
         visit: Visit<'_>,
     ) -> Result<(), ClientError> {
         let batch_end = batch.header.next_offset();
-        let Some(plain) = batch
-            .plain_body(self.max_batch_bytes)
-            .ok()
-            .filter(|_| batch.is_intact())
-        else {
+        let Some(plain) = self.plain_body(batch) else {
             self.note_unreadable(rest, batch_end);
             return Ok(());
         };
@@ -240,19 +304,17 @@ impl<'a> Search<'a> {
                 return Ok(());
             };
             let after = record.offset + 1;
-            let goes_on = self
-                .scan_record(Found::new(rest.partition.index, record, outcome), visit)
-                .await?;
+            let goes_on = self.scan_record(Found::new(rest.index, record, outcome), visit).await?;
             rest.next = after;
             if !goes_on {
-                self.deadline = Instant::now();
+                self.end_step();
                 return Ok(());
             }
         }
     }
 
     /// Returns whether the step goes on.
-    async fn scan_record(&mut self, mut found: Found<'_>, visit: Visit<'_>) -> Result<bool, ClientError> {
+    pub(crate) async fn scan_record(&mut self, mut found: Found<'_>, visit: Visit<'_>) -> Result<bool, ClientError> {
         found.key = self.decoder.decode(EncodedPart::key_of(&found.record)).await?;
         let is_admitted = self.filter.admits(&found);
         if is_admitted {
@@ -288,11 +350,13 @@ impl<'a> Search<'a> {
 
     /// `indexes` must be sorted.
     async fn offsets(&mut self, indexes: &[PartitionId], time: i64) -> Result<Vec<Offset>, ClientError> {
-        let wanted = indexes
-            .iter()
-            .map(|index| (TopicPartition::new(&self.filter.conditions.topic, *index), time))
-            .collect();
+        let wanted = indexes.iter().map(|index| (self.partition(*index), time)).collect();
         let found = self.client.visible_offsets(&wanted, self.filter.conditions.committed);
         found.await?.into_values().collect()
     }
+}
+
+pub(crate) fn nothing_from(offset: Offset) -> ClientError {
+    let message = format!("Its leader sends nothing from offset {offset} on.");
+    ClientError::new(ErrorCode::OffsetNotAvailable, message)
 }

@@ -5,7 +5,7 @@ use crate::own_options::{connection, flag, option, text};
 use crate::schemas::Schemas;
 use crate::usage::{Example, examples};
 use crate::{Bootstrap, connect, print_error, progress, properties, run_to_end};
-use clap::{ArgMatches, Command, value_parser};
+use clap::{ArgAction, ArgMatches, Command, value_parser};
 use ottla_client::client::{BACKOFF, diagnostics};
 use ottla_search::{Conditions, Counts, Decoder, Found, Search};
 use ottla_system::Instant;
@@ -16,12 +16,12 @@ use std::io::{self, BufWriter, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
-const NOTES: &str =
-    "All conditions must hold. The exit code is 0 with matches, 1 without, and 2 if not all could be read.";
+const NOTES: &str = "All conditions must hold, and --text, --header and --field may be repeated.
+The exit code is 0 with matches, 1 without, and 2 after an error or if not all could be read.";
 
 #[rustfmt::skip]
 const EXAMPLES: &[Example] = &[
-    ("Find all records with a key", "ottla search --bootstrap-server localhost:9092 --topic orders --key 42"),
+    ("Find all records with a key", "ottla search --topic orders --key 42"),
     ("Find a customer's records of the last 15 minutes",
      "ottla search --bootstrap-server localhost:9092 --topic orders --field customer.id=42 --since 15m"),
 ];
@@ -38,10 +38,21 @@ pub fn command() -> Command {
         .args([
             option("topic", "NAME", "The topic to search").required(true),
             option("partition", "N", "Only this partition").value_parser(value_parser!(i32)),
-            option("key", "KEY", "The whole key, as text, JSON, or hexadecimal after 0x").allow_negative_numbers(true),
-            option("text", "TEXT", "A part of the key, the value or a header"),
-            option("header", "NAME[=VALUE]", "A header"),
-            option("field", "PATH=VALUE", "A field of a JSON value, as in customer.id=42"),
+            option(
+                "key",
+                "KEY",
+                "The whole key, as text, JSON, an integer, or hexadecimal after 0x",
+            )
+            .allow_negative_numbers(true),
+            option("text", "TEXT", "A part of the key, the value or a header").action(ArgAction::Append),
+            option("header", "NAME[=VALUE]", "A header").action(ArgAction::Append),
+            option(
+                "field",
+                "PATH=VALUE",
+                "A field of a JSON value, as in customer.id=42 or items[0].sku=A7",
+            )
+            .action(ArgAction::Append),
+            flag("ignore-case", "Do not tell upper from lower case").short('i'),
             option(
                 "since",
                 "TIME",
@@ -103,16 +114,19 @@ async fn search(options: &ArgMatches) -> Result<u64, ToolExit> {
         .transpose()
         .map_err(ToolExit::failed)?;
     let owned = |name| options.get_one::<String>(name).cloned();
+    let all = |name| options.get_many(name).into_iter().flatten().cloned().collect();
     let conditions = Conditions {
         topic: owned("topic").unwrap_or_default(),
         partition: options.get_one("partition").copied(),
         key: owned("key"),
-        text: owned("text"),
-        header: owned("header"),
-        field: owned("field"),
+        text: all("text"),
+        header: all("header"),
+        field: all("field"),
+        ignore_case: options.get_flag("ignore-case"),
         since: options.get_one("since").copied(),
         until: options.get_one("until").copied(),
         committed: options.get_flag("committed"),
+        newest_first: false,
     };
     let timeout = client.timeout();
     let mut search = Search::new(
