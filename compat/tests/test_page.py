@@ -2,12 +2,15 @@
 
 import datetime
 import json
+import re
 import struct
 
 import pytest
+from confluent_kafka import Producer
 
-from harness import Node, Process, run
+from harness import Cluster, Node, Process, run
 from support.page import HOSTILE, assert_renders_well, commit, node_with_page, quick_tier, register
+from support.page_api import post_to_page
 
 pytestmark = pytest.mark.needs("chromium", "kcat")
 
@@ -48,6 +51,65 @@ def test_messages_are_listed_newest_first_and_can_be_searched(page, broker):
     page.fill("[type=search]", "k42")
     page.click("a", "Search the whole topic")
     page.shows("[role=status]", "Done: 1 found in 60 messages")
+
+
+def test_json_has_colours_and_can_be_copied(page, broker):
+    page.tab.context.grant_permissions(["clipboard-read", "clipboard-write"])
+    page.click("summary", "k59")
+    page.shows("dl", '"order": 59')
+    colours = page.tab.locator("dl pre span").evaluate_all("all => all.map(one => getComputedStyle(one).color)")
+    assert len(set(colours[:2])) == 2
+    page.tab.locator("dd", has_text='"order"').get_by_role("button", name="Copy").click()
+    page.shows(".copied")
+    assert page.tab.evaluate("navigator.clipboard.readText()") == '{"order":59,"id":12345678901234567890}'
+
+
+def test_dead_letter_of_spring_shows_its_numbers_and_can_be_edited_and_sent_again(page, broker):
+    numbers = {"kafka_dlt-original-partition": (0).to_bytes(4), "kafka_dlt-original-offset": (17).to_bytes(8)}
+    headers = {"kafka_dlt-original-topic": "orders", **numbers, "kafka_dlt-exception-message": "two\nlines"}
+    producer = Producer(broker.client_config())
+    producer.produce("orders", '{"qty": "x"}', (2**60 + 1).to_bytes(8), 1, headers=headers)
+    assert producer.flush(60) == 0
+    page.click("button", "Reload")
+    page.click("summary", f"long {2**60 + 1}")
+    page.shows("dl", "kafka_dlt-original-partition: 0", "kafka_dlt-original-offset: 17", "Send the original again")
+    page.click("button", "Send again")
+    page.click("dialog summary", "Headers")
+    page.submit(key="seven")
+    page.shows("dialog .bad", "must be an integer")
+    page.submit(key="7", value='{"qty": 1}', header_3=False, headers="fixed=yes")
+    page.shows("dialog", "Written")
+    assert_renders_well(page)
+    [copy] = map(json.loads, broker.tool("search --topic orders --header fixed=yes").splitlines())
+    assert (copy["key"].encode(), copy["value"]) == ((7).to_bytes(8), '{"qty": 1}')
+    kept = {"kafka_dlt-original-topic": b"orders", **numbers, "fixed": b"yes"}
+    assert {header["key"]: header["value"].encode() for header in copy["headers"]} == kept
+
+
+def test_edited_record_keeps_its_schema_and_its_message_type():
+    with node_with_page({"ottla.schema.registry.listeners": "127.0.0.1:$second_port"}) as broker:
+        schema = 'syntax = "proto3"; message A { string a = 1; } message B { int32 b = 1; }'
+        prefix = register(broker.second_port, "t-value", "PROTOBUF", schema) + b"\x02\x02"
+        producer = Producer(broker.client_config())
+        producer.produce("t", b"\x08\x01", headers={"__value_schema_id": prefix})
+        assert producer.flush(60) == 0
+        original = dict(topic="t", partition=0, offset=0)
+        assert "b: " in post_to_page(broker, "resend", **original, value='{"b": "x"}').text
+        assert post_to_page(broker, "resend", **original, value='{"b": 2}').ok
+        assert broker.kcat("-C -e -q -t t -o 1", ["-f", "%h%s"]).encode() == prefix + b"\x08\x02"
+
+
+def test_cards_show_the_traffic_of_the_whole_cluster(page, enter):
+    cluster = enter(Cluster(2, broker_settings={"ottla.http.listener": "127.0.0.1:0"}))
+    cluster.create_topic_on("elsewhere", "2")
+    page.open(cluster.node(1))
+
+    def has_traffic(cards):
+        cluster.produce("elsewhere", ["x"] * 100)
+        cluster.consume("elsewhere")
+        return len(cards) == 3 and all(re.fullmatch(r"\w+ [1-9].*/s", card) for card in cards)
+
+    page.expect(".cards .card", has_traffic)
 
 
 def test_messages_can_be_followed_live_or_from_a_time_or_offset(page, broker):
@@ -158,7 +220,7 @@ def test_page_offers_only_what_is_enabled(page):
         page.open(broker, "#topic/orders/search?text=first")
         page.click("summary", "first")
         page.shows("dl", "first")
-        assert page.texts("button") == ["Search", "Download"]
+        assert page.texts("button") == ["Search", "Download", "Copy"]
 
 
 def test_subjects_show_their_versions_and_references(page, registry):

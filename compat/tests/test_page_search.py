@@ -35,9 +35,10 @@ def test_each_condition_finds_its_records_also_from_the_address(page, broker):
     since, until = ((START + datetime.timedelta(seconds=seconds)).isoformat() for seconds in (11, 15))
     for conditions, keys in [
         (dict(key="k10"), ["k10"]),
+        (dict(key="K10", ignoreCase=True), ["k10"]),
         (dict(header="trace=t99"), ["k99"]),
         (dict(field="customer.id=1099"), ["k1099"]),
-        (dict(since=since, until=until, partition=1), ["k11", "k13"]),
+        (dict(since=since, until=until, partition=1), ["k13", "k11"]),
         (dict(text=f"{HOSTILE}/?&#%"), ["k7"]),
     ]:
         page.open(broker, "#topic/orders/search")
@@ -51,6 +52,20 @@ def test_each_condition_finds_its_records_also_from_the_address(page, broker):
     assert_renders_well(page)
     page.submit("form", key="k8")
     page.shows(STATUS, "Nothing found in 1,100 messages")
+
+
+def test_search_takes_several_fields_and_refuses_what_it_does_not_understand(page, broker):
+    page.open(broker, "#topic/orders/search")
+    page.submit("form", field="customer.id>7")
+    page.shows(STATUS, "not a valid condition")
+    page.fill("[aria-label='Add a condition']", "field")
+    page.tab.locator("[name=field]").last.fill("$.customer.id=8")
+    page.submit("form", field="note=none")
+    for _ in range(2):
+        page.shows(STATUS, "Done: 1 found")
+        assert shown_keys(page) == ["k8"]
+        assert_renders_well(page)
+        page.tab.reload()
 
 
 def test_search_survives_a_busy_broker_and_a_stop_without_gaps_or_repeats(page, broker):
@@ -71,26 +86,26 @@ def test_search_survives_a_busy_broker_and_a_stop_without_gaps_or_repeats(page, 
     page.tab.unroute("**/api/search")
     page.click("button", "Continue")
     page.shows(STATUS, "Stopped", "255 found")
-    assert shown_keys(page) == [f"k{2 * number}" for number in range(255)]
+    assert shown_keys(page) == [f"k{ORDERS - 2 * number}" for number in range(1, 256)]
 
 
 @pytest.mark.slow
-def test_page_keeps_only_the_last_matches(page, broker):
+def test_page_goes_on_from_the_newest_match_to_the_oldest_and_keeps_the_last(page, broker):
     page.open(broker, "#topic/orders/search?")
     for found in range(200, ORDERS, 200):
         page.shows(STATUS, "Stopped", f"{found:,} found")
-        page.click("button", "Continue")
+        page.click("button", "Older matches")
     page.shows(STATUS, "Done: 1,100 found", "last 1,000")
-    assert len(shown_keys(page)) == 1000
+    assert shown_keys(page) == [f"k{number}" for number in reversed(range(1000))]
 
 
 @pytest.mark.slow
 def test_text_and_binary_keys_are_found_among_a_million(page, broker):
     broker.create_topic("million", "--partitions 3")
     broker.produce("million", [*(f"order-{number}:paid" for number in range(999_999)), "\0\0\1\16:paid"], "-K: -z lz4")
-    for key in "order-123456", "0x0000010e":
+    for key, shown in ("order-123456", "order-123456"), ("0x0000010e", "int 270"), ("270", "int 270"):
         page.open(broker, f"#topic/million/search?key={key}")
-        page.shows("summary", key)
+        page.shows("summary", shown)
         page.shows(STATUS, "Done: 1 found in 1,000,000 messages")
 
 

@@ -415,11 +415,11 @@ fn the_web_page_hides_topics_that_anonymous_users_may_not_describe() {
         let records = crate::support::log::batch(topic, 1, 10, BatchSpec::default());
         assert_eq!(client.produce(topic, 0, records).unwrap().error_code, 0);
     }
-    let traffic = || watched.get("/api/traffic");
-    assert!(traffic().1.contains("open") && traffic().1.contains("secret"));
+    let topics = || watched.get("/api/cluster");
+    assert!(topics().1.contains("open") && topics().1.contains("secret"));
     // From now on, only bob may describe this topic.
     client.allow("bob", 3, (2, "secret"));
-    let (status, shown) = traffic();
+    let (status, shown) = topics();
     assert_eq!(status, 200);
     assert!(shown.contains("open") && !shown.contains("secret"), "{shown}");
 }

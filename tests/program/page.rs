@@ -124,15 +124,7 @@ fn fill(client: &mut Client, topics: &[&str]) {
 fn without_a_login_only_metrics_and_health_answer_and_no_login_fails() {
     let folder = TestFolder::make();
     let (_broker, stranger) = open(users::broker(folder.path()));
-    for path in [
-        "session",
-        "cluster",
-        "brokers",
-        "groups",
-        "traffic",
-        "acls",
-        "messages?topic=t",
-    ] {
+    for path in ["session", "cluster", "brokers", "groups", "acls", "messages?topic=t"] {
         assert_eq!(stranger.get(&format!("/api/{path}")).0, 401, "{path}");
     }
     assert_eq!(stranger.post("/api/create-topic", r#"{"topic":"t"}"#).0, 401);
@@ -157,7 +149,7 @@ fn a_user_sees_and_changes_only_what_acls_allow() {
     client.allow("alice", DESCRIBE, (TOPIC, "listed"));
     let admin = stranger.log_in("admin", "admin-secret").unwrap();
     let alice = stranger.log_in("alice", "alice-secret").unwrap();
-    for path in ["/api/cluster", "/api/brokers", "/api/traffic"] {
+    for path in ["/api/cluster", "/api/brokers"] {
         let shown = alice.get(path).1;
         assert!(shown.contains("listed") && !shown.contains("secret"), "{shown}");
         assert!(admin.get(path).1.contains("secret"), "{path}");

@@ -74,6 +74,9 @@ pub trait RecordSchema: Send + Sync {
     /// Like `decode`, with the names and defaults that Protobuf's JSON leaves out. `None` for other formats.
     fn decode_all_fields(&self, payload: &[u8]) -> Option<String>;
 
+    /// The `message` with which `encode` writes the same type as this payload has.
+    fn message_of(&self, payload: &[u8]) -> Option<&str>;
+
     /// Turns JSON into what Confluent's serializers write. `message` chooses among the types of a Protobuf schema.
     fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, String>;
 }
@@ -111,12 +114,15 @@ pub enum SchemaError {
 }
 
 impl EncodedPart {
+    pub const KEY_HEADER: &[u8] = b"__key_schema_id";
+    pub const VALUE_HEADER: &[u8] = b"__value_schema_id";
+
     pub fn key_of(record: &Record<'_>) -> Option<EncodedPart> {
-        EncodedPart::of(record, b"__key_schema_id", record.key?)
+        EncodedPart::of(record, EncodedPart::KEY_HEADER, record.key?)
     }
 
     pub fn value_of(record: &Record<'_>) -> Option<EncodedPart> {
-        EncodedPart::of(record, b"__value_schema_id", record.value?)
+        EncodedPart::of(record, EncodedPart::VALUE_HEADER, record.value?)
     }
 
     /// The schema id and the message indexes are either in a header or before the data.

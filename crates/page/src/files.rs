@@ -14,6 +14,7 @@ pub fn find(path: &str) -> Option<Response> {
         "/acls.js" => (SCRIPT, include_str!("web/acls.js")),
         "/api.js" => (SCRIPT, include_str!("web/api.js")),
         "/brokers.js" => (SCRIPT, include_str!("web/brokers.js")),
+        "/code.js" => (SCRIPT, include_str!("web/code.js")),
         "/dialog.js" => (SCRIPT, include_str!("web/dialog.js")),
         "/elements.js" => (SCRIPT, include_str!("web/elements.js")),
         "/format.js" => (SCRIPT, include_str!("web/format.js")),

@@ -29,7 +29,7 @@ mod sessions;
 mod share_groups;
 mod topics;
 
-pub use node::{Node, Traffic};
+pub use node::Node;
 pub use schemas::Schemas;
 
 use crate::access::Entry;
@@ -189,7 +189,6 @@ async fn read(page: &Page, entry: &Entry<'_>, request: &Request) -> Answer {
             let with_configs = entry.allows(&viewer, Operation::DescribeConfigs, Resource::Topic(name("topic")));
             topics::describe(&mut cluster, name("topic"), with_configs).await
         }
-        "/api/traffic" => topics::traffic(page, &mut cluster).await,
         "/api/messages" => messages::read(&mut cluster, request, schemas).await,
         "/api/search" => search::step(page, &mut cluster, parse_form(request)?, schemas).await,
         "/api/subjects" => schemas.ok_or_else(no_registry)?.subjects(&mut cluster, request).await,
@@ -235,7 +234,7 @@ async fn write(page: &Page, entry: &Entry<'_>, request: &Request) -> Answer {
         "empty-topic" => changes::topics::empty(cluster, &parse_form(request)?).await,
         "delete-topic" => changes::topics::delete(cluster, &parse_form(request)?).await,
         "produce" => changes::records::produce(cluster, &parse_form(request)?, schemas.as_ref(), now).await,
-        "resend" => changes::records::resend(cluster, &parse_form(request)?, schemas.as_ref(), now).await,
+        "resend" => changes::resend::resend(cluster, &parse_form(request)?, schemas.as_ref(), now).await,
         "delete-group" => changes::groups::delete(cluster, &parse_form(request)?).await,
         "reset-offsets" => {
             let may_read = |topic: &str| entry.allows(&viewer, Operation::Read, Resource::Topic(topic));

@@ -2,7 +2,7 @@
 
 use ottla_client::hosting::EncodedPart;
 use ottla_records::Record;
-use ottla_search::{Decoded, Decoder, Found, Outcome};
+use ottla_search::{Decoded, Decoder, Found, Outcome, header_number, integer};
 use ottla_types::{Offset, PartitionId, Timestamp};
 use serde::Serialize;
 
@@ -22,7 +22,12 @@ pub struct Message {
     #[serde(rename = "time")]
     timestamp: Timestamp,
     key: Option<String>,
+    /// The key as an integer, if it is not text. It is a string, because JavaScript would round a long.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_number: Option<String>,
     value: Option<String>,
+    /// Whether the key and the value are shown whole and not in hexadecimal, so that they can be edited.
+    editable: [bool; 2],
     /// The full length of the value.
     size: usize,
     /// Whether the value is cut off.
@@ -83,6 +88,8 @@ impl Message {
             partition: found.partition,
             offset: record.offset,
             key: record.key.map(|key| text(key, MAX_LENGTH)),
+            key_number: record.key.and_then(key_number).map(|number| number.to_string()),
+            editable: [record.key, record.value].map(|part| part.is_none_or(is_whole_text)),
             value: record.value.map(|value| text(value, MAX_LENGTH)),
             size: record.value.map_or(0, <[u8]>::len),
             cut: record.value.is_some_and(is_cut),
@@ -110,16 +117,21 @@ impl Message {
 
     /// Replaces the key or the value by its JSON.
     fn show(&mut self, part: Part, decoded: Decoded) {
-        let (shown, used) = match part {
-            Part::Key => (&mut self.key, &mut self.key_schema),
+        let [key_is_editable, value_is_editable] = &mut self.editable;
+        let (shown, used, is_editable) = match part {
+            Part::Key => {
+                self.key_number.take_if(|_| decoded.json().is_some());
+                (&mut self.key, &mut self.key_schema, key_is_editable)
+            }
             Part::Value => {
                 self.cut = decoded.json().map_or(self.cut, |json| json.len() > MAX_LENGTH);
-                (&mut self.value, &mut self.value_schema)
+                (&mut self.value, &mut self.value_schema, value_is_editable)
             }
         };
         *used = match decoded {
             Decoded::Json(json, schema) => {
                 *shown = Some(text(json.as_bytes(), MAX_LENGTH));
+                *is_editable = is_whole_text(json.as_bytes());
                 let (subject, version) = schema.origin();
                 Some(SchemaUse::Decoded {
                     subject: subject.to_owned(),
@@ -134,12 +146,24 @@ impl Message {
 
 /// The names and values of the first headers.
 fn headers_of(record: &Record<'_>) -> Vec<[Option<String>; 2]> {
-    let header = |(name, value)| [Some(name), value].map(|part| part.map(|bytes| text(bytes, MAX_IN_HEADER)));
+    let header = |(name, value): (_, Option<_>)| {
+        let shown =
+            |value| header_number(name, value).map_or_else(|| text(value, MAX_IN_HEADER), |number| number.to_string());
+        [Some(text(name, MAX_IN_HEADER)), value.map(shown)]
+    };
     let mut headers: Vec<_> = record.headers().take(MAX_HEADERS + 1).map(header).collect();
     if let Some(rest) = headers.get_mut(MAX_HEADERS) {
         *rest = [Some("\u{2026}".into()), Some("and more".into())];
     }
     headers
+}
+
+pub fn key_number(key: &[u8]) -> Option<i64> {
+    integer(key).filter(|_| !is_whole_text(key))
+}
+
+fn is_whole_text(bytes: &[u8]) -> bool {
+    bytes.len() <= MAX_LENGTH && as_text(bytes, MAX_LENGTH).is_some()
 }
 
 /// Whether `text` shows only the beginning of this value.

@@ -23,15 +23,6 @@ pub trait Node: Send + Sync {
     fn authorizer(&self) -> Option<&Authorizer>;
     /// The SASL mechanisms that a listener offers.
     fn mechanisms(&self, config: &BrokerConfig, listener: &str) -> Vec<Mechanism>;
-    /// The traffic of each topic on this broker.
-    fn traffic(&self) -> Vec<(String, Traffic)>;
     /// The schema registry, if there is one that admits a viewer who has logged in on this listener.
     fn schemas(&self, listener: &str, user: Option<&str>, requester: &Requester) -> Option<Schemas>;
-}
-
-/// The totals of a topic since the start of this broker.
-pub struct Traffic {
-    pub bytes_in: u64,
-    pub bytes_out: u64,
-    pub messages_in: u64,
 }

@@ -1,7 +1,7 @@
 //! The list of topics, and the partitions and the configuration of one topic.
 
+use crate::Answer;
 use crate::cluster::{Cluster, Offsets, leaders_of, name_of};
-use crate::{Answer, Page};
 use compact_str::CompactString;
 use ottla_client::client::To;
 use ottla_client::client::failure::ClientError;
@@ -11,7 +11,7 @@ use ottla_messages::describe_configs_response::DescribeConfigsResponse;
 use ottla_messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use ottla_types::NodeId;
 use serde::Serialize;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 
 /// Kafka's code for a topic in DescribeConfigs.
@@ -19,10 +19,13 @@ pub const TOPIC_RESOURCE: i8 = 2;
 /// Kafka's codes for the source of a value: set for this topic, or Kafka's default. The others are broker settings.
 const SET_ON_TOPIC: i8 = 1;
 const DEFAULT: i8 = 5;
+const SCHEMAS_TOPIC: &str = "_schemas";
 
 #[derive(Serialize)]
 struct TopicList<'a> {
     topics: Vec<TopicSummary<'a>>,
+    /// Bytes in and out of each broker that leads a partition. `None` unless all of them have told.
+    traffic: Option<&'a BTreeMap<NodeId, [i64; 2]>>,
 }
 
 #[derive(Serialize)]
@@ -89,14 +92,6 @@ struct ConfigEntry {
     source: &'static str,
 }
 
-#[derive(Serialize)]
-struct Traffic {
-    node: NodeId,
-    time: i64,
-    /// Bytes in, bytes out and messages.
-    topics: BTreeMap<String, [u64; 3]>,
-}
-
 /// Offsets and sizes of logs, from their leaders. Partitions whose leader does not answer are missing.
 #[derive(Default)]
 struct Logs {
@@ -108,6 +103,8 @@ struct Logs {
     local_starts: Offsets,
     remote_sizes: BTreeMap<TopicPartition, i64>,
     copy_lags: BTreeMap<TopicPartition, i64>,
+    traffic: BTreeMap<NodeId, [i64; 2]>,
+    has_all_traffic: bool,
 }
 
 impl Logs {
@@ -118,7 +115,11 @@ impl Logs {
             ends: cluster.offsets(&leaders, LATEST).await,
             ..Logs::default()
         };
-        for (broker, dirs) in cluster.log_dirs(leaders.values().copied().collect()).await {
+        let brokers = BTreeSet::from_iter(leaders.values().copied());
+        for (broker, dirs) in cluster.log_dirs(brokers.clone()).await {
+            let traffic = dirs.ottla_traffic.as_ref();
+            logs.traffic
+                .extend(traffic.map(|traffic| (broker, [traffic.bytes_in, traffic.bytes_out])));
             for topic in dirs.results.iter().flat_map(|dir| &dir.topics) {
                 for replica in topic.partitions.iter().filter(|replica| !replica.is_future_key) {
                     let partition = TopicPartition::new(topic.name.as_str(), replica.partition_index);
@@ -133,6 +134,7 @@ impl Logs {
                 }
             }
         }
+        logs.has_all_traffic = logs.traffic.len() == brokers.len();
         logs
     }
 
@@ -152,7 +154,7 @@ impl Logs {
         let replicas = partitions().next().map_or(0, |first| first.replica_nodes.len());
         TopicSummary {
             name: name_of(topic),
-            internal: topic.is_internal,
+            internal: topic.is_internal || name_of(topic) == SCHEMAS_TOPIC,
             partitions: topic.partitions.len(),
             replicas,
             under_replicated: behind.count(),
@@ -173,6 +175,7 @@ pub async fn list(cluster: &mut Cluster) -> Answer {
     let topics = topics.iter().map(|topic| logs.summary(topic));
     cluster.answer(TopicList {
         topics: topics.collect(),
+        traffic: logs.has_all_traffic.then_some(&logs.traffic),
     })
 }
 
@@ -240,22 +243,4 @@ async fn configs(cluster: &mut Cluster, name: &str) -> Result<Option<Vec<ConfigE
         }
     });
     Ok(Some(configs.collect()))
-}
-
-/// Bytes in, bytes out and messages of each topic since this broker started, with the current time. Only includes
-/// topics that the viewer may describe.
-pub async fn traffic(page: &Page, cluster: &mut Cluster) -> Answer {
-    let known = cluster.topics().await?;
-    let visible: HashSet<&str> = known.iter().map(name_of).collect();
-    let topics = page.node.traffic().into_iter();
-    let topics = topics.filter(|(topic, _)| visible.contains(&**topic));
-    let topics = topics.map(|(topic, traffic)| {
-        let counts = [traffic.bytes_in, traffic.bytes_out, traffic.messages_in];
-        (topic.to_string(), counts)
-    });
-    cluster.answer(Traffic {
-        node: page.node.id(),
-        time: page.node.clock().uptime().0,
-        topics: topics.collect(),
-    })
 }

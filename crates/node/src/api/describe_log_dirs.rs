@@ -6,7 +6,7 @@
 //! With a tagged field, Ottla's own tools also ask for all unhealthy replicas and for the tiered partitions that this
 //! broker leads, whichever partitions they name.
 
-use crate::replication::replica_manager::DirInfo;
+use crate::replication::replica_manager::{DirInfo, ReplicaManager};
 use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
 use compact_str::CompactString;
@@ -15,10 +15,11 @@ use ottla_decisions::metadata::MetadataVersion;
 use ottla_messages::Failing;
 use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
 use ottla_messages::describe_log_dirs_response::{
-    DescribeLogDirsPartition, DescribeLogDirsResponse, DescribeLogDirsResult, DescribeLogDirsTopic, TierUsage,
+    ClientTraffic, DescribeLogDirsPartition, DescribeLogDirsResponse, DescribeLogDirsResult, DescribeLogDirsTopic,
+    TierUsage,
 };
 use ottla_system::spawn_blocking;
-use ottla_types::ErrorCode;
+use ottla_types::{ErrorCode, topics};
 use std::collections::{BTreeMap, HashSet};
 
 pub async fn handle(
@@ -51,6 +52,7 @@ pub async fn handle(
         let mut response = DescribeLogDirsResponse::default();
         if include_integrity {
             response.ottla_moves_keep_min_isr = true;
+            response.ottla_traffic = Some(traffic(&replica_manager).into());
             response.ottla_unhealthy_replicas = replica_manager.unhealthy_replicas();
             response.ottla_tier_failure = replica_manager
                 .brokers
@@ -126,6 +128,18 @@ fn describe(
         is_cordoned: dir.cordoned && cordons(metadata),
         ottla_is_stalled: dir.stalled,
     }
+}
+
+/// The bytes that clients have written to this broker and read from it, in the topics that exist.
+fn traffic(replica_manager: &ReplicaManager) -> ClientTraffic {
+    let mut sum = ClientTraffic::default();
+    for (topic, traffic) in replica_manager.brokers.topics.all() {
+        if !topics::is_internal(&topic) {
+            sum.bytes_in += traffic.bytes_in.get() as i64;
+            sum.bytes_out += traffic.bytes_out.get() as i64;
+        }
+    }
+    sum
 }
 
 fn tier_usage(partitions: &Partitions, topic: &str, index: i32) -> Option<Box<TierUsage>> {

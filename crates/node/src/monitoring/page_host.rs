@@ -7,7 +7,7 @@ use ottla_config::BrokerConfig;
 use ottla_decisions::auth::authorizer::{Authorizer, Requester};
 use ottla_decisions::auth::sasl::Mechanism;
 use ottla_decisions::metadata::Image;
-use ottla_page::{Node, Schemas, Traffic};
+use ottla_page::{Node, Schemas};
 use ottla_types::NodeId;
 use ottla_types::clock::Clock;
 use std::sync::Arc;
@@ -55,19 +55,6 @@ impl Node for PageHost {
 
     fn mechanisms(&self, config: &BrokerConfig, listener: &str) -> Vec<Mechanism> {
         users::mechanisms(config, listener)
-    }
-
-    fn traffic(&self) -> Vec<(String, Traffic)> {
-        let topics = self.services.partitions.replica_manager.brokers.topics.all();
-        let topics = topics.into_iter().map(|(topic, counts)| {
-            let traffic = Traffic {
-                bytes_in: counts.bytes_in.get(),
-                bytes_out: counts.bytes_out.get(),
-                messages_in: counts.messages_in.get(),
-            };
-            (topic.to_string(), traffic)
-        });
-        topics.collect()
     }
 
     fn schemas(&self, listener: &str, user: Option<&str>, requester: &Requester) -> Option<Schemas> {

@@ -2,6 +2,7 @@
 
 pub mod groups;
 pub mod records;
+pub mod resend;
 pub mod topics;
 
 /// How long a broker may wait for the controller or for followers. It is less than the client waits for the broker.

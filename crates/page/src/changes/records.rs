@@ -1,28 +1,27 @@
-//! Produces a message, or sends one again.
+//! Produces a message.
 
 use crate::changes::TIMEOUT_MS;
 use crate::cluster::Cluster;
 use crate::http::Response;
-use crate::messages::MAX_BATCH_BYTES;
 use crate::schemas::Schemas;
-use crate::{Answer, invalid, required, short, to_json};
+use crate::{Answer, invalid, required, to_json};
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::producer::partitioner;
-use ottla_client::hosting::{EncodedPart, SchemaName};
+use ottla_client::hosting::SchemaName;
 use ottla_messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_messages::produce_response::ProduceResponse;
 use ottla_messages::writer::Records;
 use ottla_records::compress::Compression;
 use ottla_records::{BatchBuilder, BatchSpec};
 use ottla_search::SchemaSource;
-use ottla_types::{Offset, Timestamp};
+use ottla_types::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// Last version of Produce that uses topic names instead of ids.
 const WITH_NAMES: i16 = 12;
-/// A record may have millions, whose list would be far larger than the record.
-const MAX_HEADERS: u32 = 100_000;
+
+/// A name and a value.
+pub type Header<'a> = (&'a [u8], Option<&'a [u8]>);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -53,18 +52,18 @@ struct ProducedMessage {
 }
 
 /// A batch with one record.
-struct Outgoing {
+pub struct Outgoing {
     batch: Records,
     /// It chooses the same partition as with Java's producer. Without a key, the time takes its place.
     key: Vec<u8>,
 }
 
 impl Outgoing {
-    fn new(
+    pub fn new(
         now: Timestamp,
         key: Option<&[u8]>,
         value: Option<&[u8]>,
-        headers: &[(&[u8], Option<&[u8]>)],
+        headers: &[Header<'_>],
         compression: Compression,
     ) -> Outgoing {
         let mut batch = BatchBuilder::new(BatchSpec::default());
@@ -127,7 +126,7 @@ impl NewMessage {
     }
 }
 
-async fn check_has_no_schema(topic: &str, part: &str, schemas: Option<&Schemas>) -> Result<(), Response> {
+pub async fn check_has_no_schema(topic: &str, part: &str, schemas: Option<&Schemas>) -> Result<(), Response> {
     let usual = format!("{topic}-{part}");
     if let Some(schemas) = schemas
         && schemas.find(SchemaName::Subject(usual.clone(), None)).await.is_ok()
@@ -138,66 +137,8 @@ async fn check_has_no_schema(topic: &str, part: &str, schemas: Option<&Schemas>)
     Ok(())
 }
 
-#[derive(Deserialize)]
-pub struct Original {
-    topic: Option<String>,
-    partition: usize,
-    offset: Offset,
-    /// Another topic for the copy.
-    to: Option<String>,
-    #[serde(default)]
-    plain: bool,
-}
-
-/// Fetches the bytes, because the page may have shown them cut or decoded. In its own topic, the copy keeps its partition.
-pub async fn resend(cluster: &mut Cluster, form: &Original, schemas: Option<&Schemas>, now: Timestamp) -> Answer {
-    let name = required("topic", &form.topic)?;
-    let gone = || Response::text(404, "This record does not exist any more, or cannot be read now.");
-    let topic = cluster.topic(name).await?;
-    let source = topic.partitions.get(form.partition).ok_or_else(gone)?;
-    let piece = cluster
-        .fetch(
-            source.leader_id,
-            &TopicPartition::new(name, source.partition_index),
-            form.offset,
-            1,
-        )
-        .await?
-        .ok_or_else(gone)?;
-    let (batch, _) = piece
-        .batches()
-        .next()
-        .filter(|(batch, outcome)| outcome.is_some() && batch.is_intact())
-        .ok_or_else(gone)?;
-    let (mut copy, mut is_plain) = (None, false);
-    // A record may fit into its topic only with its compression.
-    let compression = batch.header.codec().map_or(Compression::NONE, Compression::of);
-    let _ = batch.for_each_record(MAX_BATCH_BYTES, |record| {
-        if record.offset == form.offset && record.header_count <= MAX_HEADERS {
-            is_plain = record.value.is_some() && EncodedPart::value_of(&record).is_none();
-            copy = Some(Outgoing::new(
-                now,
-                record.key,
-                record.value,
-                &Vec::from_iter(record.headers()),
-                compression,
-            ));
-        }
-        record.offset < form.offset
-    });
-    let to = short(form.to.as_deref().unwrap_or(name))?;
-    check_has_no_schema(to, "value", schemas.filter(|_| is_plain && !form.plain)).await?;
-    send(
-        cluster,
-        to,
-        (to == name).then_some(form.partition),
-        copy.ok_or_else(gone)?,
-    )
-    .await
-}
-
 /// Produces with `acks=all`. There is no second attempt, because that could write the message twice.
-async fn send(cluster: &mut Cluster, topic: &str, partition: Option<usize>, message: Outgoing) -> Answer {
+pub async fn send(cluster: &mut Cluster, topic: &str, partition: Option<usize>, message: Outgoing) -> Answer {
     let partitions = cluster.topic(topic).await?.partitions;
     let partition = partitions.get(partition.unwrap_or_else(|| partitioner::of_key(&message.key, partitions.len())));
     let partition = partition.ok_or_else(|| invalid("The topic has no such partition."))?;

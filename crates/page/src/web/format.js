@@ -35,9 +35,14 @@ export function time(timestamp) {
   return timestamp < 0 || isNaN(local) ? '–' : local.toISOString().replace('T', ' ').replace('Z', '')
 }
 
+export function isJson(text) {
+  try { JSON.parse(text) } catch { return false }
+  return true
+}
+
 // Indents JSON, and returns other text as it is. Only white space changes: JSON.stringify would round long numbers.
 export function indented(text) {
-  try { JSON.parse(text) } catch { return text }
+  if (!isJson(text)) return text
   let depth = 0
   const newLine = () => '\n' + '  '.repeat(Math.min(depth, 20))
   return text.replace(/"(?:\\.|[^"\\])*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g, token => {

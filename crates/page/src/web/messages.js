@@ -1,8 +1,9 @@
 // The messages of a topic: one line each, which a click unfolds.
 
 import { explain, get, session } from './api.js'
+import { code, copyButton } from './code.js'
 import { bar, button, make, search, select, styled } from './elements.js'
-import { indented, number, size, time } from './format.js'
+import { number, size, time } from './format.js'
 import { resendButtons } from './produce.js'
 import { versionLink } from './schemas.js'
 
@@ -140,10 +141,10 @@ export function line(topic, message) {
   const transaction = message.aborted ? styled('tag bad', 'aborted') : message.undecided && styled('tag warning', 'undecided')
   const summary = make('summary', {},
     styled('soft', time(message.time)), styled('soft', `${message.partition}:${message.offset}`),
-    styled('', preview(message.key, message.keySchema)), styled('', transaction, ' ', preview(message.value, message.valueSchema)))
+    styled('', keyPreview(message)), styled('', transaction, ' ', preview(message.value, message.valueSchema)))
   const element = make('details', { class: 'message' }, summary)
   element.addEventListener('toggle', () => element.append(details(topic, message)), { once: true })
-  element.texts = ['', message.key, message.value, ...message.headers.flat()]
+  element.texts = ['', message.key, message.keyNumber, message.value, ...message.headers.flat()]
   return element
 }
 
@@ -153,18 +154,26 @@ function preview(text, schema) {
   return [schema && !schema.problem && [styled('tag good', 'schema'), ' '], text.slice(0, MAX_PREVIEW)]
 }
 
+// Such a key is in hexadecimal, where Java's Integer has 8 digits and its Long 16.
+const integerType = key => key.length === '0x'.length + 8 ? 'int' : 'long'
+
+function keyPreview({ key, keyNumber, keySchema }) {
+  return keyNumber ? [styled('tag soft', integerType(key)), ' ', keyNumber] : preview(key, keySchema)
+}
+
 function details(topic, message) {
-  const { partition, offset, time: timestamp, key, value, size: bytes, cut, headers, keySchema, valueSchema } = message
+  const { partition, offset, time: timestamp, key, keyNumber, value, size: bytes, cut, headers, keySchema, valueSchema } = message
   const schemaRow = (title, schema) => schema && [title, schema.problem ? styled('soft', schema.problem) : versionLink(schema)]
-  const whole = text => text === null ? styled('soft', 'null') : make('pre', {}, indented(text))
-  const header = ([name, value]) => make('pre', {}, styled('soft', `${name}: `), value ?? styled('soft', 'null'))
+  const whole = (text, title) => text === null ? styled('soft', 'null') : [copyButton(text, title), code(text)]
+  const header = ([name, value]) => make('div', { class: 'header' },
+    value !== null && copyButton(value), make('pre', {}, styled('soft', `${name}: `), value ?? styled('soft', 'null')))
   const rows = [
     ['Position', `Partition ${partition}, offset ${offset}, timestamp ${timestamp}, ${size(bytes)}`],
     message.aborted && ['Transaction', 'Aborted. Consumers with read_committed skip this message.'],
     message.undecided && ['Transaction', 'This or an earlier one is still open. Consumers with read_committed wait for it.'],
-    ['Key', whole(key)],
-    ['Value', [whole(value), cut && styled('warning', 'Only the beginning is shown.')]],
-    schemaRow('Key schema', keySchema),
+    ['Key', [whole(keyNumber ?? key), keyNumber && styled('soft', `The bytes ${key}, read as ${integerType(key)}`)]],
+    ['Value', [whole(value, cut ? 'Copy the beginning' : 'Copy'), cut && styled('warning', 'Only the beginning is shown.')]],
+    !keyNumber && schemaRow('Key schema', keySchema),
     schemaRow('Value schema', valueSchema),
     ['Headers', headers.length ? headers.map(header) : styled('soft', 'none')],
     session.writes && ['', resendButtons(topic, message)],

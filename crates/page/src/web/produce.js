@@ -1,8 +1,9 @@
 // The dialogs that write a message: a new one, or a copy of an old one.
 
 import { explain, get, post, session } from './api.js'
+import { code } from './code.js'
 import { changeButton, dialog, numberIn, numberInput, pairsIn } from './dialog.js'
-import { checkbox, field, make, select, warning } from './elements.js'
+import { checkbox, field, make, select, styled, warning } from './elements.js'
 import { indented } from './format.js'
 
 const written = ({ partition, offset }) => `Written to partition ${partition} at offset ${offset}.`
@@ -62,9 +63,9 @@ function formatChoice(topic, title, subjects) {
     versionField.hidden = !chosen
     messageField.hidden = chosen?.schemaType !== 'PROTOBUF'
     if (!chosen) return hint.replaceChildren(own ? warning(`Consumers that expect ${own.subject} will fail on plain text.`) : '')
-    const text = make('pre', {})
+    const text = make('div', {})
     const load = () => get('subject', { subject: subject.value, version: version.value || 'latest' })
-    const ontoggle = async () => text.textContent = await load().then(({ shown }) => indented(shown.schema), explain)
+    const ontoggle = async () => text.replaceChildren(await load().then(({ shown }) => code(shown.schema), explain))
     hint.replaceChildren(make('details', { ontoggle }, make('summary', { class: 'soft' }, `Write the ${part} as JSON for this schema`), text))
   }
   subject.onchange = version.oninput = draw
@@ -75,36 +76,72 @@ function formatChoice(topic, title, subjects) {
   return { element: subjects.length > 0 && make('div', {}, row, hint), schema: () => subject.value ? schema() : null }
 }
 
-export function resendButtons(topic, { partition, offset, headers, aborted, undecided }) {
+export function resendButtons(topic, message) {
+  const { partition, offset, headers, aborted, undecided } = message
   const original = originalOf(headers)
   const uncommitted = (aborted || undecided) && 'Its transaction is not committed, but consumers will get the copy.'
   // Any producer can write such headers, and so point at a message that it may not read or write itself.
   const fromHeaders = 'This position comes from the headers of the dead letter. Check that you expect it.'
   return [
-    resendButton('Send again', { topic, partition, offset }, uncommitted), ' ',
+    resendButton('Send again', { topic, partition, offset }, uncommitted, message), ' ',
     original && resendButton('Send the original again', original, fromHeaders),
   ]
 }
 
-// The position of the message that a share group's dead letter reports.
+// The position of the message that a dead letter of a share group or of Spring reports.
 function originalOf(headers) {
-  const [topic, partition, offset] = ['topic', 'partition', 'offset'].map(name => new Map(headers).get(`__dlq.errors.${name}`))
+  const values = new Map(headers)
+  const prefix = ['__dlq.errors.', 'kafka_dlt-original-', 'kafka_original-'].find(prefix => values.has(`${prefix}topic`))
+  const [topic, partition, offset] = ['topic', 'partition', 'offset'].map(name => values.get(prefix + name))
   const isValid = topic && [partition, offset].every(text => /^\d+$/.test(text))
   return isValid ? { topic, partition: Number(partition), offset: Number(offset) } : null
 }
 
-function resendButton(title, source, caution) {
-  return changeButton(title, () => {
+function resendButton(title, source, caution, loaded) {
+  return changeButton(title, async () => {
     const to = make('input', { name: 'to', value: source.topic, required: true, autocapitalize: 'none' })
     const override = plainOverride()
+    const message = loaded ?? await load(source)
+    const edits = message && editor(message)
     const fields = [
       make('p', {}, 'Copies the key, the value and the headers of ', make('b', {}, `${source.topic}, partition ${source.partition}, offset ${source.offset}`), '.'),
-      caution && warning(caution), field('To the topic', to), warning('Every group that reads that topic gets the copy as a new message.'),
-      override.element,
+      caution && warning(caution), field('To the topic', to), edits?.fields,
+      warning('Every group that reads that topic gets the copy as a new message.'), override.element,
     ]
     dialog(title, fields, 'Send', async () => {
       const target = to.value.trim()
-      return written(await override.post('resend', { ...source, to: target === source.topic ? null : target }))
+      return written(await override.post('resend', { ...source, ...edits?.changes(), to: target === source.topic ? null : target }))
     })
   })
+}
+
+// If this fails, so does the sending, which then says why.
+async function load(source) {
+  const page = await get('messages', { ...source, order: 'oldest', count: 1 }).catch(() => null)
+  return page?.messages.find(message => message.offset === source.offset)
+}
+
+// Only what the user changes is sent. The broker copies the bytes of the rest.
+function editor({ key, keyNumber, value, valueSchema, editable, headers }) {
+  // Indenting would change the bytes of plain JSON.
+  const shownValue = valueSchema?.subject ? indented(value) : value
+  const parts = [['Key', keyNumber ?? key, editable[0] || keyNumber, 1], ['Value', shownValue, editable[1], 6]].map(([title, text, isEditable, rows]) => {
+    const input = make('textarea', { name: title.toLowerCase(), rows, placeholder: text === null && 'null', spellcheck: 'false' }, text)
+    const element = isEditable ? field(title, input) : make('p', { class: 'soft' }, `The ${input.name} is binary or too long to edit.`)
+    return { input, element, before: input.value }
+  })
+  // After 32 headers, one entry stands for the rest.
+  const kept = headers.slice(0, 32).map((_, position) => make('input', { name: `header-${position}`, type: 'checkbox', checked: true }))
+  const added = make('textarea', { name: 'headers', rows: 2 })
+  const header = (input, position) => checkbox([headers[position][0], styled('soft', `: ${headers[position][1]}`)], input)
+  const fields = [
+    parts.map(part => part.element),
+    make('details', {}, make('summary', { class: 'soft' }, 'Headers'), make('div', { class: 'headers' }, kept.map(header)),
+      field('More headers, one NAME=VALUE per line', added)),
+  ]
+  const changes = () => ({
+    ...Object.fromEntries(parts.filter(({ input, before }) => input.value !== before).map(({ input }) => [input.name, input.value])),
+    droppedHeaders: kept.flatMap((input, position) => input.checked ? [] : [position]), addedHeaders: pairsIn(added),
+  })
+  return { fields, changes }
 }

@@ -10,30 +10,48 @@ const RETRIABLE = [429, 503]
 export class Scan {
   totals = { passed: 0, scanned: 0, unreadable: 0, undecodable: 0 }
   found = 0
-  isDone = false
+  // Matches that the broker has sent, but that `next` has not returned yet.
+  waiting = []
 
   constructor(query) {
     this.query = query
   }
 
-  // Reads on, and returns up to `limit` matches. A response that is no longer wanted does not move the cursor, so the
-  // scan can go on later without a gap.
-  async next(isWanted, limit) {
-    const page = await post('search', { ...this.query, count: limit, cursor: this.cursor }).catch(error => ({ error }))
-    if (!isWanted()) return []
+  get isRead() {
+    return this.cursor === null
+  }
+
+  get isDone() {
+    return this.isRead && this.waiting.length === 0
+  }
+
+  // The number of waiting matches before which no other can come.
+  get ready() {
+    return this.waiting.filter(match => this.horizon == null || match.time >= this.horizon).length
+  }
+
+  // Reads on, and returns up to `limit` matches.
+  async next(isWanted, limit = Infinity) {
+    if (!this.isRead && this.ready === 0) await this.read(isWanted)
+    const matches = isWanted() ? this.waiting.splice(0, Math.min(limit, this.ready)) : []
+    this.found += matches.length
+    return matches
+  }
+
+  // A response that is no longer wanted does not move the cursor, so the scan can go on later without a gap.
+  async read(isWanted) {
+    const page = await post('search', { ...this.query, cursor: this.cursor }).catch(error => ({ error }))
+    if (!isWanted()) return
     this.delay = page.error?.message
     if (page.error) {
       if (!RETRIABLE.includes(page.error.status)) throw page.error
-      await pause(1000)
-      return []
+      return pause(1000)
     }
     for (const name in this.totals) this.totals[name] += page[name]
-    const matches = this.query.lines ? page.lines : page.messages
-    this.found += matches.length
+    this.waiting = this.query.lines ? page.lines : [...this.waiting, ...page.messages].sort((a, b) => b.time - a.time)
     this.cursor = page.cursor
-    this.isDone = page.cursor === null
+    this.horizon = page.horizon
     this.percent = Math.floor(100 * this.totals.passed / (this.totals.passed + page.left || 1))
-    return matches
   }
 
   get counts() {

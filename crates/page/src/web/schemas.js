@@ -1,8 +1,9 @@
 // The subjects of the schema registry, and the versions of one subject.
 
 import { get } from './api.js'
+import { code, copyButton } from './code.js'
 import { bar, card, link, make, search, select, styled, update } from './elements.js'
-import { indented, time } from './format.js'
+import { time } from './format.js'
 import { Table, numberColumn } from './table.js'
 
 const address = (subject, version) => `#schema/${encodeURIComponent(subject)}/${version}`
@@ -35,7 +36,7 @@ export function schemaView(subject, version = 'latest') {
     const references = (shown.references ?? []).map(reference => make('p', {}, styled('soft', `${reference.name}: `), versionLink(reference)))
     update(content, [
       make('div', { class: 'cards' }, card('Type', shown.schemaType), card('Id', shown.id), card('Registered', time(shown.ts).slice(0, 16))),
-      make('div', { class: 'card' }, references, make('pre', {}, indented(shown.schema))),
+      make('div', { class: 'card' }, copyButton(shown.schema), references, code(shown.schema)),
     ])
   }
   return { element: make('div', {}, bar(make('h2', {}, subject), choice), content), refresh }

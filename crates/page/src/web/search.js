@@ -2,7 +2,7 @@
 
 import { explain } from './api.js'
 import { dialog } from './dialog.js'
-import { bar, button, checkbox, field, make, styled, update, warning } from './elements.js'
+import { bar, button, checkbox, field, make, select, styled, update, warning } from './elements.js'
 import { count, number, size, time } from './format.js'
 import { line, titles } from './messages.js'
 import { Scan } from './scan.js'
@@ -14,14 +14,16 @@ const MAX_LINES = 1000
 const MAX_DOWNLOAD_BYTES = 50_000_000
 
 const CONDITIONS = [
-  ['Key', { name: 'key', placeholder: 'The whole key' }],
+  ['Key', { name: 'key', placeholder: 'Text or integer' }],
   ['Text', { name: 'text', placeholder: 'In key, value or headers' }],
   ['Header', { name: 'header', placeholder: 'NAME or NAME=VALUE' }],
-  ['JSON field', { name: 'field', placeholder: 'customer.id=42' }],
+  ['JSON field', { name: 'field', placeholder: 'items[0].sku=A7' }],
   ['From', { name: 'since', type: 'datetime-local', step: 1 }],
   ['Before', { name: 'until', type: 'datetime-local', step: 1 }],
   ['Partition', { name: 'partition', type: 'number', min: 0, placeholder: 'All' }],
 ]
+// A search may have several of each.
+const REPEATABLE = ['field', 'text', 'header']
 
 export function searchTab(topic) {
   return new SearchTab(topic)
@@ -33,16 +35,21 @@ class SearchTab {
 
   constructor(topic) {
     this.topic = topic
-    const fields = CONDITIONS.map(([title, attributes]) => field(title, make('input', { ...attributes, autocapitalize: 'none' })))
-    const committed = checkbox('Only committed', make('input', { name: 'committed', type: 'checkbox' }))
+    const boxes = [['Any case', 'ignoreCase'], ['Only committed', 'committed']]
+      .map(([title, name]) => checkbox(title, make('input', { name, type: 'checkbox' })))
+    const another = select({ 'aria-label': 'Add a condition', onchange: () => {
+      addInput(this.form, another.value).focus()
+      another.value = ''
+    } }, [['', 'Add a condition'], ...REPEATABLE.map(name => [name, conditionNamed(name)[0]])])
     this.stop = button('Stop', () => this.halt())
     this.more = button('Continue', () => this.read())
+    this.older = button('Older matches', () => this.read())
     this.save = button('Download', () => download(this.scan.query, this.remoteWarning(this.scan.query)))
     this.status = make('span', { role: 'status' })
-    this.form = make('form', { class: 'conditions', onsubmit: this.submit }, fields, committed,
-      bar(make('button', { class: 'primary' }, 'Search'), this.stop, this.more, this.save, this.status))
+    this.form = make('form', { class: 'conditions', onsubmit: this.submit }, CONDITIONS.map(inputOf), make('div', { class: 'boxes' }, boxes),
+      bar(make('button', { class: 'primary' }, 'Search'), another, this.stop, this.more, this.save, this.status))
     this.lines = make('div', {})
-    this.results = make('div', { class: 'card rows' }, titles(), this.lines)
+    this.results = make('div', { class: 'card rows' }, titles(), this.lines, make('p', {}, this.older))
     this.element = make('div', {}, this.form, this.results)
     const [, address] = location.hash.match(/\?(.*)/) ?? []
     fill(this.form, new URLSearchParams(address))
@@ -57,7 +64,8 @@ class SearchTab {
 
   submit = event => {
     event.preventDefault()
-    const address = `#topic/${encodeURIComponent(this.topic)}/search?${new URLSearchParams(conditionsIn(this.form))}`
+    const pairs = Object.entries(conditionsIn(this.form)).flatMap(([name, values]) => [values].flat().map(value => [name, value]))
+    const address = `#topic/${encodeURIComponent(this.topic)}/search?${new URLSearchParams(pairs)}`
     if (address !== location.hash) history.pushState(null, '', address)
     this.start()
   }
@@ -69,7 +77,7 @@ class SearchTab {
     this.scan = null
     this.lines.replaceChildren()
     this.halt()
-    const query = { topic: this.topic, ...conditionsIn(this.form) }
+    const query = { topic: this.topic, ...conditionsIn(this.form), newestFirst: true }
     const begin = async () => {
       this.scan = new Scan(query)
       this.read()
@@ -112,9 +120,9 @@ class SearchTab {
   draw(problem) {
     const { scan, running } = this
     this.stop.hidden = !running
-    this.more.hidden = Boolean(!scan || running || scan.isDone)
+    this.more.hidden = this.older.parentNode.hidden = Boolean(!scan || running || scan.isDone)
     this.save.hidden = this.results.hidden = !scan?.found
-    if (!scan) return update(this.status, [styled('soft', 'All conditions must hold. Upper and lower case differ.')])
+    if (!scan) return update(this.status, [styled('soft', 'All conditions must hold. The newest matches come first.')])
     update(this.status, [
       problem && styled('bad', problem, ' '), running ? scan.progress() : styled('', outcome(scan), ' '),
       scan.found > MAX_LINES && styled('soft', `Only the last ${number(MAX_LINES)} are shown. `), styled('warning', scan.gaps),
@@ -123,20 +131,33 @@ class SearchTab {
 }
 
 function outcome(scan) {
-  if (!scan.isDone) return `Stopped at ${scan.percent ?? 0} %: ${scan.counts}. The rest is not searched yet.`
+  const rest = scan.isRead ? `${number(scan.waiting.length)} more are not shown yet.` : 'The rest is not searched yet.'
+  if (!scan.isDone) return `Stopped at ${scan.percent ?? 0} %: ${scan.counts}. ${rest}`
   return scan.found || scan.gaps ? `Done: ${scan.counts}.` : `Nothing found in ${count(scan.totals.scanned, 'message')}.`
+}
+
+const conditionNamed = name => CONDITIONS.find(([, attributes]) => attributes.name === name)
+const inputOf = ([title, attributes]) => field(title, make('input', { ...attributes, autocapitalize: 'none' }))
+const inputsNamed = (form, name) => [...form.querySelectorAll(`[name=${name}]`)]
+
+function addInput(form, name) {
+  const label = inputOf(conditionNamed(name))
+  inputsNamed(form, name).at(-1).parentNode.after(label)
+  return label.lastChild
 }
 
 // Times are milliseconds, so that an address means the same in every time zone.
 function conditionsIn(form) {
   const read = ({ type, value }) => ({ checkbox: true, number: Number(value), 'datetime-local': new Date(value).getTime() })[type] ?? value
   const used = [...form.querySelectorAll('input')].filter(input => input.type === 'checkbox' ? input.checked : input.value)
-  return Object.fromEntries(used.map(input => [input.name, read(input)]))
+  const all = name => used.filter(input => input.name === name).map(read)
+  return Object.fromEntries(used.map(input => [input.name, REPEATABLE.includes(input.name) ? all(input.name) : read(input)]))
 }
 
 function fill(form, conditions) {
+  for (const name of REPEATABLE) conditions.getAll(name).slice(1).forEach(() => addInput(form, name))
   for (const input of form.querySelectorAll('input')) {
-    const value = conditions.get(input.name)
+    const value = conditions.getAll(input.name)[inputsNamed(form, input.name).indexOf(input)]
     if (input.type === 'checkbox') input.checked = value === 'true'
     else if (value) input.value = input.type === 'datetime-local' ? time(Number(value)) : value
   }
@@ -147,7 +168,7 @@ function download(query, remoteWarning) {
   const status = make('p', {})
   const about = make('p', {}, `Searches again, and saves all matches as JSON lines, up to ${size(MAX_DOWNLOAD_BYTES)}.`)
   dialog('Download the matches', [about, remoteWarning, status], 'Download', async () => {
-    const scan = new Scan({ ...query, lines: true })
+    const scan = new Scan({ ...query, lines: true, newestFirst: false })
     const { lines, isCut } = await collect(scan, status).finally(() => status.replaceChildren())
     if (!status.isConnected) return
     const gaps = isCut ? `The file has only the first matches. "ottla search" has no limit. ${scan.gaps}` : scan.gaps

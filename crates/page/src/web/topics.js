@@ -28,13 +28,14 @@ export function topicsView() {
   const traffic = trafficCards()
 
   async function refresh() {
-    const [response] = await Promise.all([get('cluster'), traffic.refresh()])
+    const response = await get('cluster')
     const ends = new Map(topics.map(topic => [topic.name, topic.end]))
     const seconds = (performance.now() - loaded) / 1000
     for (const topic of response.topics) {
       const before = ends.get(topic.name)
       if (before != null && topic.end != null) topic.rate = Math.max(0, topic.end - before) / seconds
     }
+    traffic.note(response, seconds)
     topics = response.topics
     loaded = performance.now()
     draw()

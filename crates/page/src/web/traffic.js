@@ -1,40 +1,37 @@
-// Graphs of the traffic on the broker that serves this page.
+// Graphs of the traffic between the clients and the whole cluster.
 
-import { get } from './api.js'
 import { card, graph, make, update } from './elements.js'
 import { number, size } from './format.js'
 
 const POINTS = 60
-// In the order of the counters in the response.
 const GRAPHS = [['Written', size], ['Read', size], ['Messages', number]]
 
-// These outlive the view, so that the graphs are still there after a look at a topic.
-let last
+// It outlives the view, so that the graphs are still there after a look at a topic.
 let history = []
 
 export function trafficCards() {
   const element = make('div', { class: 'cards' })
   const draw = () => update(element, GRAPHS.map(([title, format], index) => {
     const rates = history.map(rates => rates[index])
-    const where = last && make('span', { class: 'optional' }, ` on broker ${last.node}`)
-    return card([title, where], `${format(rates.at(-1) ?? 0)}/s`, graph([points(rates)]))
+    const rate = rates.at(-1)
+    return card(title, rate == null ? '–' : `${format(rate)}/s`, graph([points(rates)]))
   }))
+  let last
+
+  // `traffic` has the bytes in and out of each broker. It is null if one of them does not tell.
+  function note({ traffic, topics }, seconds) {
+    const brokers = traffic && last?.traffic && Object.keys(traffic).filter(broker => broker in last.traffic)
+    const bytes = index => brokers && sum(brokers.map(id => Math.max(0, traffic[id][index] - last.traffic[id][index]))) / seconds
+    const messages = sum(topics.filter(topic => !topic.internal).map(topic => topic.rate ?? 0))
+    if (last) history = [...history, [bytes(0), bytes(1), messages]].slice(-POINTS)
+    last = { traffic }
+    draw()
+  }
   draw()
-  return { element, refresh: () => get('traffic').then(note).then(draw) }
+  return { element, note }
 }
 
-function note(now) {
-  if (last?.node === now.node && now.time > last.time) {
-    const seconds = (now.time - last.time) / 1000
-    const before = new Map(Object.entries(last.topics))
-    const rate = index => Object.entries(now.topics)
-      .reduce((sum, [topic, counts]) => sum + Math.max(0, counts[index] - (before.get(topic)?.[index] ?? 0)), 0) / seconds
-    history = [...history, GRAPHS.map((_, index) => rate(index))].slice(-POINTS)
-  } else {
-    history = []
-  }
-  last = now
-}
+const sum = numbers => numbers.reduce((sum, number) => sum + number, 0)
 
 function points(rates) {
   const highest = Math.max(...rates, 1)

@@ -55,6 +55,10 @@ impl RecordSchema for ParsedVersion {
             .decode_all_fields(payload, &Budget::for_record(payload.len()))
     }
 
+    fn message_of(&self, payload: &[u8]) -> Option<&str> {
+        self.schema.message_of(payload)
+    }
+
     fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, String> {
         let payload = self.schema.encode(json, message, &Budget::default());
         let payload =
