@@ -1,6 +1,8 @@
 """Real clients outlive clears, resets and restores, as those of a Spring context or a test module do."""
 
+import os
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 from confluent_kafka import Consumer, TopicPartition
@@ -129,6 +131,25 @@ class Suite:
         self.expected += values
         for consumer in self.consumers.values():
             consumer.reads(*self.expected)
+
+
+@pytest.mark.parametrize("flags", ["", "cluster"])
+def test_clear_frees_the_memory_of_the_records(start, flags):
+    node, app = start(flags=flags)
+    files = Path(f"/proc/{node.popen.pid}/fd")
+
+    def used():
+        # Files that are deleted but still open count, too.
+        logs = [file for file in files.iterdir() if app.name in os.path.realpath(file)]
+        return sum(file.stat().st_size for file in logs if ".log" in os.path.realpath(file))
+
+    for _ in range(3):
+        node.produce(app.name, ["x" * 100_000] * 20)
+        assert used() > 2_000_000
+        app.clear()
+        wait_until(lambda: used() < 100_000, "the files are gone", timeout=20)
+    node.produce(app.name, ["new"])
+    assert node.consume(app.name) == ["new"]
 
 
 def test_consumer_that_was_behind_reaches_the_end_after_each_clear(start, enter):

@@ -14,6 +14,7 @@ use ottla_messages::describe_share_group_offsets_request::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
 };
 use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_messages::list_groups_request::ListGroupsRequest;
 use ottla_messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use ottla_messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use ottla_messages::share_group_describe_request::ShareGroupDescribeRequest;
@@ -42,6 +43,7 @@ const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
 /// How much is read at a time to see whether only markers and aborted records are left.
 const PEEK_BYTES: i32 = 64 << 10;
+const MAX_NAMED_GROUPS: usize = 20;
 
 /// A group of any type.
 #[derive(Default)]
@@ -147,8 +149,24 @@ pub async fn wait(nodes: &Nodes, id: &str, query: GroupQuery) -> Answer {
 
 async fn no_group(nodes: &Nodes, id: &str) -> String {
     match coordinator(nodes, Key::Group(id)).await {
-        Some(_) => format!("There is no group {id}"),
+        Some(_) => format!("There is no group {id}. {}", known_groups(nodes).await),
         None => format!("The coordinator of the group {id} is not available"),
+    }
+}
+
+/// Most often, the name has a typo.
+async fn known_groups(nodes: &Nodes) -> String {
+    let mut groups = BTreeSet::new();
+    for broker in nodes.broker_ids() {
+        let listed = nodes.run(broker, async |node| node.ask(ListGroupsRequest::default()).await);
+        let listed = listed.await.flatten().unwrap_or_default().groups;
+        groups.extend(listed.into_iter().map(|group| group.group_id));
+    }
+    let named = Vec::from_iter(groups.iter().take(MAX_NAMED_GROUPS).map(CompactString::as_str)).join(", ");
+    match groups.len() {
+        0 => "No group exists yet".to_owned(),
+        1..=MAX_NAMED_GROUPS => format!("The groups are: {named}"),
+        count => format!("Some of the {count} groups are: {named}"),
     }
 }
 

@@ -36,9 +36,11 @@ impl Nodes {
             .await?;
             faults.clear();
         }
-        retry(2 * TIMEOUT, || async { Ok(self.empty_topics().await) })
-            .await
-            .map(drop)
+        retry(2 * TIMEOUT, || async { Ok(self.empty_topics().await) }).await?;
+        for broker in self.broker_ids() {
+            self.run(broker, |node| node.free_cleared()).await;
+        }
+        Ok(())
     }
 
     async fn revive_nodes(&self) -> Result<(), Error> {

@@ -1,5 +1,6 @@
 //! Empties the topics for a test, while their clients go on.
 
+use crate::background::log_maintenance::wake_readers;
 use crate::broker::access::NodeAccess;
 use crate::replication::partition::Partition;
 use ottla_messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
@@ -9,6 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const REPLICATION_PAUSE: Duration = Duration::from_millis(1);
+/// A new segment has files of its own, so it saves nothing in a smaller log.
+const MIN_BYTES_TO_FREE: u64 = 16 << 10;
 
 impl NodeAccess {
     /// Empties the partitions that this broker leads. After an error, it can be tried again.
@@ -24,6 +27,26 @@ impl NodeAccess {
             self.delete_records(&led).await?;
         }
         Ok(())
+    }
+
+    /// Deletes the files of the records that are cleared, on leaders and followers. Retention would leave the active
+    /// segment of each log, and come minutes later.
+    pub async fn free_cleared(self) {
+        let work = move || {
+            let manager = &self.0.partitions.replica_manager;
+            let now = self.0.process.clock.now();
+            for log in manager.dirs.all().into_iter().map(|hosted| hosted.log) {
+                if log.size() >= MIN_BYTES_TO_FREE && log.log_start() > 0 && !topics::holds_own_state(log.topic()) {
+                    // A log that fails reports that by itself.
+                    let _ = log.roll_if_old(true, now);
+                }
+            }
+            for dir in manager.dirs.dirs() {
+                let moved = manager.dirs.reclaim_space(dir, now);
+                moved.iter().for_each(|log| wake_readers(manager, log));
+            }
+        };
+        let _ = spawn_blocking(work).await;
     }
 
     /// Unlike DeleteRecords, this also works for compacted topics.
