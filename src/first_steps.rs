@@ -15,7 +15,13 @@ pub fn show(address: &str, page_url: Option<&str>) {
     }
     // After `cargo run`, the program is not on the PATH.
     let program = shell_word(&std::env::args_os().next().unwrap_or_default().to_string_lossy());
-    let topic = format!("--bootstrap-server {address} --topic greetings");
+    let is_default = ["localhost:9092", "127.0.0.1:9092"].contains(&address);
+    let server = if is_default {
+        String::new()
+    } else {
+        format!("--bootstrap-server {address} ")
+    };
+    let topic = format!("{server}--topic greetings");
     let page = match page_url {
         Some(url) => format!("{OPEN} {url}"),
         None => format!("start again with --http 8080, and then: {OPEN} http://localhost:8080"),
@@ -32,14 +38,4 @@ pub fn show(address: &str, page_url: Option<&str>) {
 pub fn suit(config: &BrokerConfig) -> bool {
     let mut listeners = config.broker_listeners();
     config.roles.broker && listeners.all(|listener| listener.protocol == SecurityProtocol::Plaintext)
-}
-
-pub fn page_url(config: &BrokerConfig) -> Option<String> {
-    let page = config.http_endpoint().ok()??;
-    let scheme = if config.uses_https() { "https" } else { "http" };
-    let host = page
-        .host
-        .as_deref()
-        .filter(|host| *host != "0.0.0.0" && !host.contains(':'));
-    Some(format!("{scheme}://{}:{}", host.unwrap_or("localhost"), page.port))
 }

@@ -57,7 +57,7 @@ pub fn node(options: StartOptions) -> Result<(), Box<dyn Error>> {
     // The node divides the limit between logs and connections.
     limits::raise_open_files();
     let (id, max_start_ms) = (config.node_id, config.max_startup_time_ms());
-    let (has_first_steps, page_url) = (first_steps::suit(&config), first_steps::page_url(&config));
+    let has_first_steps = first_steps::suit(&config);
     let mut node = NodeOptions::new(config, logging.into());
     (node.startup_lines, node.print_line, node.topics.brokers) =
         (image_logging.startup_lines, announce, tests.brokers_for_topics);
@@ -66,14 +66,19 @@ pub fn node(options: StartOptions) -> Result<(), Box<dyn Error>> {
     supervise(Cluster::builder().node(node), &tests, async |supervisor| {
         let starting = async {
             notify("STATUS=Starting: opens its logs, and waits for a majority of the controllers");
-            supervisor.start().await?.iter().for_each(announce);
-            supervisor.until_serving(id).await
+            let lines = supervisor.start().await?;
+            lines.iter().for_each(announce);
+            supervisor.until_serving(id).await.map(|()| lines)
         };
         let started = timeout(milliseconds(max_start_ms), starting).await;
-        started.map_err(|_| format!("the start has taken more than server.max.startup.time.ms={max_start_ms}"))??;
+        let lines = started
+            .map_err(|_| format!("the start has taken more than server.max.startup.time.ms={max_start_ms}"))??;
         notify("READY=1\nSTATUS=Serving");
         if has_first_steps {
-            first_steps::show(&supervisor.bootstrap_servers(), page_url.as_deref());
+            let page = lines
+                .iter()
+                .find_map(|line| line.strip_prefix("The page is at ")?.split(' ').next());
+            first_steps::show(&supervisor.bootstrap_servers(), page);
         }
         Ok(supervisor.ended().await?)
     })

@@ -28,7 +28,7 @@ class Broker extends Controls {
     super(/^The test controls are at (\S+)/m.exec(child.output)[1])
     Object.assign(this, { bootstrapServers, brokers: bootstrapServers.split(','), chaosSeed })
     this.schemaRegistryUrl = /^The schema registry is at (\S+)/m.exec(child.output)?.[1]
-    this.pageUrl = PAGE.exec(child.output)[1]
+    this.pageUrl = PAGE.exec(child.output)?.[1]
     this.#child = child
     if (chaosSeed === undefined) return
     process.stderr.write(`Ottla: chaos is on, with seed ${chaosSeed}\n`)
@@ -71,7 +71,7 @@ class Child {
       this.process.stdout.on('data', data => {
         this.output = (this.output + data).slice(-100_000)
         const found = READY.exec(this.output)
-        if (found && PAGE.test(this.output)) resolve(found[1])
+        if (found) resolve(found[1])
       })
       this.ended.then(() => resolve(undefined))
     })
@@ -115,7 +115,6 @@ function commandLine({ topics = [], brokers = 1, fixture, fixturesDir = '.', sch
   const wanted = brokers === 1 ? { listeners: 'PLAINTEXT://127.0.0.1:0', ...settings } : settings
   return [
     ...(brokers === 1 ? [] : ['cluster', `--brokers=${brokers}`, '--port=0']),
-    `--http=${settings['ottla.http.listener'] ?? '127.0.0.1:0'}`,
     // The broker ends with its input, so also when this process is killed.
     '--memory', '--until-input-ends', '--test-controls=127.0.0.1:0',
     `--fixtures-dir=${path.resolve(fixturesDir)}`,

@@ -15,9 +15,6 @@ use std::path::PathBuf;
 /// Name of the subcommand. Kafka's tool `kafka-cluster` has the same name; `cli::tool` tells the two apart.
 pub const NAME: &str = "cluster";
 
-/// The port of the page if the user names none. It is not 8080, which the application under test is likely to need.
-const PAGE_PORT: u16 = 9080;
-
 const ABOUT: &str = "Run a local multi-broker cluster, to test what happens when a node fails";
 const MORE: &str = "Run a local multi-broker cluster, to test what happens when a node fails.
 
@@ -110,7 +107,8 @@ pub fn options(matches: &ArgMatches) -> Result<ClusterOptions, Box<dyn Error>> {
         .brokers(number("brokers"))
         .controllers(number("controllers"))
         .port(number("port"));
-    builder = builder.page(&testing::addresses(matches.get_one("http"), PAGE_PORT));
+    let page_port = if number("port") == 0 { 0 } else { start::PAGE_PORT };
+    builder = builder.page(&testing::addresses(matches.get_one("http"), page_port));
     if let Some(address) = matches.get_one("schema-registry") {
         builder = builder.schema_registry_at(*address);
     }

@@ -26,10 +26,15 @@ fn server_start(arguments: Vec<String>) -> Result<Action, Box<dyn Error>> {
     let arguments = arguments.into_iter().chain(testing::words_of_environment());
     let matches = match start::command().no_binary_name(true).try_get_matches_from(arguments) {
         Ok(matches) => matches,
-        Err(error) => return Ok(Action::Done(explain(&error))),
+        Err(error) => return Ok(Action::Done(explain(error))),
     };
     let (given, scratch) = start::unchecked_properties(&matches)?;
+    // Compose files and test modules start an image with ZooKeeper, and want a cluster of its own.
+    if !ottla_images::is_inside() {
+        start::refuse_zookeeper(&given)?;
+    }
     let mut options = options(ottla_images::prepare_broker(given, StartupLines::Kafka)?)?;
+    options.config.is_temporary = scratch.is_some();
     options.scratch = scratch;
     options.tests = testing::options(&matches);
     start::require_formatted(&matches, &options.config)?;

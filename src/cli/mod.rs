@@ -19,8 +19,8 @@ mod testing;
 use crate::local_cluster::ClusterOptions;
 use crate::run::StartOptions;
 use clap::Command;
-use clap::error::ErrorKind;
-use ottla_tools::{OWN_TOOLS, TOOLS, Tool, storage};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use ottla_tools::{OWN_TOOLS, TOOLS, Tool, storage, with_default_server};
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
@@ -48,6 +48,9 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Action {
     if let Some((name, rest)) = tool(&arguments) {
         let rest: Vec<String> = rest.iter().map(|word| word.to_string_lossy().into_owned()).collect();
         return Action::Done(match Tool::find(name) {
+            Some(tool) if name == tool.name && arguments.get(1).is_some_and(|first| first == name) => {
+                tool.run(with_default_server(tool.usage, rest))
+            }
             Some(tool) => tool.run(rest),
             None => storage::run(&rest),
         });
@@ -75,7 +78,7 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Action {
         .try_get_matches_from(arguments)
     {
         Ok(matches) => matches,
-        Err(error) => return Action::Done(explain(&error)),
+        Err(error) => return Action::Done(explain(error)),
     };
     let action = match matches.subcommand() {
         Some((completions::NAME, matches)) => {
@@ -112,7 +115,16 @@ fn tool(arguments: &[OsString]) -> Option<(&str, &[OsString])> {
 }
 
 /// Prints the help or version that was asked for, or else what is wrong with the arguments.
-fn explain(error: &clap::Error) -> ExitCode {
+fn explain(mut error: clap::Error) -> ExitCode {
+    if error.kind() == ErrorKind::UnknownArgument {
+        // The usual tip is to put `--` before an unknown option, which would make it the name of a file.
+        error.remove(ContextKind::Suggested);
+        if error.get(ContextKind::InvalidArg) == Some(&ContextValue::String("--host".into())) {
+            let tip = "to listen on another address, use --override listeners=PLAINTEXT://HOST:9092";
+            error.remove(ContextKind::SuggestedArg);
+            error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+        }
+    }
     // If the terminal is closed, there is nowhere to report the error.
     let _ = error.print();
     match error.kind() {

@@ -20,7 +20,13 @@ use std::path::{Path, PathBuf};
 /// The text at the top of `ottla --help`.
 const ABOUT: &str = "A broker that speaks Apache Kafka's protocol and keeps Apache Kafka's files.
 
-Without a configuration it is a single node: it listens on localhost:9092 and keeps its data in ./ottla-data.";
+Without a configuration it is a single node: it listens on localhost:9092, keeps its data in ./ottla-data, and
+serves a web page on localhost:9080.";
+
+/// The port of the page if the user names none. It is not 8080, which the application under test is likely to need.
+pub const PAGE_PORT: u16 = 9080;
+/// The value of `--http` for no page.
+const OFF: &str = "off";
 
 /// Declares the options for starting a broker. `kafka-server-start` accepts the same ones.
 pub fn command() -> Command {
@@ -69,7 +75,7 @@ pub fn command() -> Command {
             Arg::new("http")
                 .long("http")
                 .value_name("HOST:PORT")
-                .help("Serve the web page, /metrics and /health here, with TLS if https:// is before it"),
+                .help("Serve the web page, /metrics and /health here, with TLS if https:// is before it, or: off"),
         )
         .arg(
             Arg::new("schema-registry")
@@ -138,14 +144,19 @@ pub fn overridden(matches: &ArgMatches) -> Result<Vec<(String, String)>, Box<dyn
 pub fn check(matches: &ArgMatches) -> Result<(), Box<dyn Error>> {
     let mut given = read(file(matches).ok_or("a file is needed, as in: ottla --check-config server.properties")?)?;
     given.extend(overridden(matches)?);
+    refuse_zookeeper(&given)?;
     check_config::run(&given)
 }
 
 /// Returns the checked options for starting a broker. The error is one line for the user.
 pub fn wanted(matches: &ArgMatches) -> Result<StartOptions, Box<dyn Error>> {
     let (mut given, scratch) = unchecked_properties(matches)?;
+    refuse_zookeeper(&given)?;
     jaas_file::add_to(&mut given)?;
-    let config = checked(&given)?;
+    let page = implicit_page(matches, &given);
+    given.extend(page.map(|port| (HTTP_LISTENER.to_owned(), format!("127.0.0.1:{port}"))));
+    let mut config = checked(&given)?;
+    (config.is_http_implicit, config.is_temporary) = (page.is_some(), scratch.is_some());
     require_formatted(matches, &config)?;
     Ok(StartOptions {
         config,
@@ -153,6 +164,32 @@ pub fn wanted(matches: &ArgMatches) -> Result<StartOptions, Box<dyn Error>> {
         image_logging: ImageLogging::default(),
         tests: testing::options(matches),
     })
+}
+
+/// The port of the page that a plain `ottla` has. A node with a file, or with a role in a cluster, opens only what it
+/// is told to.
+fn implicit_page(matches: &ArgMatches, given: &Properties) -> Option<u16> {
+    let is_configured = [HTTP_LISTENER, "process.roles"]
+        .iter()
+        .any(|key| given.contains_key(*key));
+    let is_plain = file(matches).is_none() && !matches.contains_id("http") && !is_configured;
+    let wants_free_ports = given
+        .get("listeners")
+        .is_some_and(|listeners| listeners.ends_with(":0"));
+    is_plain.then_some(if wants_free_ports { 0 } else { PAGE_PORT })
+}
+
+/// Such a broker would form a new, empty cluster beside the one that its user means. As in Kafka, the key does no harm
+/// in a file for KRaft.
+pub fn refuse_zookeeper(given: &Properties) -> Result<(), &'static str> {
+    let is_set = |key| given.get(key).is_some_and(|value| !value.trim().is_empty());
+    if is_set("zookeeper.connect") && !is_set("process.roles") {
+        return Err(
+            "this is the configuration of a broker with ZooKeeper (zookeeper.connect without process.roles), and Ottla \
+             cannot join such a cluster. Start a new one, and copy the topics and offsets with `ottla mirror`",
+        );
+    }
+    Ok(())
 }
 
 /// Refuses to create a new cluster from a configuration file, because an empty log dir may be a disk that is not
@@ -228,6 +265,9 @@ pub fn unchecked_properties(matches: &ArgMatches) -> Result<(Properties, Option<
                 .get_one::<String>(option)
                 .map(|address| (key.to_owned(), address.clone())),
         );
+    }
+    if matches.get_one::<String>("http").is_some_and(|address| address == OFF) {
+        given.remove(HTTP_LISTENER);
     }
     if matches.get_flag("until-input-ends") {
         system::stop_when_input_ends().map_err(|error| format!("cannot watch standard input: {error}"))?;

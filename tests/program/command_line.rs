@@ -1,9 +1,11 @@
 //! The command line of the program: commands and their help, `--port`, the defaults for experiments, and systemd.
 
+use crate::monitoring::free_port;
 use crate::support::client::Client;
 use crate::support::{Start, TestFolder, tool};
 use std::fs;
-use std::net::TcpListener;
+use std::io::{self, Write};
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
@@ -93,7 +95,8 @@ fn the_port_option_sets_the_port_unless_listeners_are_configured() {
     assert!(
         refused
             .errors
-            .contains(&format!("localhost:{port}: Address already in use")),
+            .contains(&format!("localhost:{port}: Address already in use"))
+            && refused.errors.contains("--port"),
         "{refused:?}"
     );
     let broker = Start::bare().argument("--memory").argument("--port=0").start();
@@ -104,6 +107,54 @@ fn the_port_option_sets_the_port_unless_listeners_are_configured() {
         refused.errors.contains("--port cannot be used if listeners is set"),
         "{refused:?}"
     );
+}
+
+#[test]
+fn a_node_without_a_file_has_the_page_even_if_its_port_is_busy() {
+    // If this fails, another program has the port, which serves as well.
+    let _taken = TcpListener::bind("127.0.0.1:9080");
+    let folder = TestFolder::make();
+    let listener = format!("PLAINTEXT://127.0.0.1:{}", free_port());
+    let broker = Start::on(folder.path()).set("listeners", &listener).start();
+    let page = broker.page.as_deref().unwrap();
+    assert!(page.starts_with("127.0.0.1:") && page != "127.0.0.1:9080", "{page}");
+    let mut connection = TcpStream::connect(page).unwrap();
+    connection
+        .write_all(b"GET / HTTP/1.0\r\nHost: localhost\r\n\r\n")
+        .unwrap();
+    assert!(io::read_to_string(connection).unwrap().contains("<title>"));
+    broker.stop();
+
+    let file = folder.join("empty.properties");
+    fs::write(&file, "").unwrap();
+    for argument in ["--http=off", file.to_str().unwrap()] {
+        assert_eq!(Start::on(folder.path()).argument(argument).start().page, None);
+    }
+}
+
+#[test]
+fn the_file_of_a_broker_with_zookeeper_is_refused() {
+    let folder = TestFolder::make();
+    let (file, data) = (folder.join("server.properties"), folder.join("data"));
+    fs::write(
+        &file,
+        format!("broker.id=3\nzookeeper.connect=z:2181\nlog.dirs={}", data.display()),
+    )
+    .unwrap();
+    let starts = [
+        ("--check-config", Start::bare()),
+        ("--format", Start::bare()),
+        ("--format", Start::named("kafka-server-start.sh")),
+    ];
+    for (option, start) in starts {
+        let output = start.argument(option).argument(file.to_str().unwrap()).run();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            !output.status.success() && errors.contains("`ottla mirror`"),
+            "{errors}"
+        );
+        assert!(!data.exists());
+    }
 }
 
 #[test]
@@ -171,6 +222,7 @@ fn the_service_manager_learns_when_the_node_serves_and_when_it_stops() {
 fn a_mistyped_flag_or_key_gets_a_suggestion() {
     for (line, expected) in [
         ("--memroy", "'--memory'"),
+        ("--host 0.0.0.0", "--override listeners="),
         ("cluster --brokres 3", "'--brokers'"),
         ("topics --lsit", "did you mean --list?"),
         ("cluster kill 1", "type `kill` into the terminal"),

@@ -151,5 +151,5 @@ fn the_commands_that_a_start_shows_in_a_terminal_work() {
     };
     run("write:");
     assert_eq!(run("read:"), b"hello\n");
-    assert!(lines.next().unwrap().contains("--http 8080"));
+    assert!(lines.next().unwrap().contains("open http://127.0.0.1:"));
 }

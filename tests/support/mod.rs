@@ -160,6 +160,7 @@ impl Start {
             port: 0,
             ports: Vec::new(),
             registry_url: None,
+            page: None,
             said,
         }
     }
@@ -178,6 +179,9 @@ impl Start {
             }
             if let Some(url) = line.strip_prefix("The schema registry is at ") {
                 broker.registry_url = Some(url.trim().to_owned());
+            }
+            if let Some(url) = line.strip_prefix("The page is at http://") {
+                broker.page = url.split('/').next().map(str::to_owned);
             }
             line.clear();
         }
@@ -202,6 +206,8 @@ pub struct Broker {
     /// The ports of all listeners. `port` is the first.
     pub ports: Vec<u16>,
     pub registry_url: Option<String>,
+    /// The host and the port of the page.
+    pub page: Option<String>,
     said: Option<JoinHandle<String>>,
 }
 

@@ -35,6 +35,8 @@ REPLACEMENTS = {
     r"^((?:Adding|Current) ACLs for resource .*\n(?:\t.*\n)+\n?)+": sorted_resources,
     # Kafka's tool prints the secrets of credentials, while Ottla's hides them.
     r"(?<==\[)-?\d+(, -?\d+){15,}(?=\])": "hidden",
+    # Only Kafka's console consumer advertises this.
+    r"^The consumer rebalance protocol \(KIP-848\) is production-ready!.*\n?": "",
     # Ottla's tools also know the metadata versions of Kafka 4.4.
     r"(?<=4\.3-IV0)(, 4\.[45]-IV\d)+": "",
     r" \(Commit:26b251a451ce941d\)": "",

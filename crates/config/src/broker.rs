@@ -68,6 +68,10 @@ pub struct BrokerConfig {
     /// Whether `advertised.listeners` can be changed at run time, as with ZooKeeper. Old container modules for tests
     /// rely on it. Only for a single node.
     pub has_dynamic_advertised_listeners: bool,
+    /// Whether the user has not asked for the HTTP listener. Then it takes a free port if its own is busy.
+    pub is_http_implicit: bool,
+    /// Whether the data is deleted when the node stops.
+    pub is_temporary: bool,
     /// `listener.security.protocol.map`, including the entries that are implied for controller listeners.
     pub protocols: ProtocolMap,
     /// Name of the listener through which brokers connect to each other, in upper case.
@@ -126,6 +130,8 @@ impl BrokerConfig {
         Ok(BrokerConfig {
             key_cache: self.key_cache.clone(),
             has_dynamic_advertised_listeners: self.has_dynamic_advertised_listeners,
+            is_http_implicit: self.is_http_implicit,
+            is_temporary: self.is_temporary,
             ..config
         })
     }
@@ -181,6 +187,8 @@ impl BrokerConfig {
             key_cache: Arc::default(),
             implicit,
             has_dynamic_advertised_listeners: false,
+            is_http_implicit: false,
+            is_temporary: false,
             advertised,
             protocols,
             inter_broker_listener,

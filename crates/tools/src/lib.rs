@@ -38,6 +38,7 @@ mod consumer_groups;
 mod consumer_perf_test;
 mod date;
 mod declared;
+mod default_server;
 mod delegation_tokens;
 mod delete_records;
 mod doctor;
@@ -86,6 +87,7 @@ mod verifiable_consumer;
 mod verifiable_producer;
 
 use crate::balance::decommission;
+pub use crate::default_server::with_default_server;
 use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::progress::print_error;

@@ -1,5 +1,6 @@
 //! The command lines of Ottla's own tools, which use clap.
 
+use crate::default_server::DEFAULT_SERVER;
 use clap::{Arg, ArgAction, ArgMatches};
 
 pub fn option(name: &'static str, value: &'static str, help: &'static str) -> Arg {
@@ -13,7 +14,7 @@ pub fn flag(name: &'static str, help: &'static str) -> Arg {
 /// The options that say how to reach the cluster.
 pub fn connection() -> [Arg; 2] {
     [
-        option("bootstrap-server", "HOST:PORT,...", "Brokers to connect to").required(true),
+        option("bootstrap-server", "HOST:PORT,...", "Brokers to connect to").default_value(DEFAULT_SERVER),
         option(
             "command-config",
             "FILE",

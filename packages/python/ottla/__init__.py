@@ -84,22 +84,23 @@ class Broker(Controls):
             atexit.register(self.stop)
 
     def _await_start(self):
-        ready = page = None
+        ready = None
         for line in self._process.stdout:
             if found := _CONTROLS.match(line):
                 super().__init__(found[1])
             elif found := _REGISTRY.match(line):
                 self.schema_registry_url = found[1]
-            ready, page = ready or _READY.match(line), page or _PAGE.match(line)
-            if ready and page:
+            elif found := _PAGE.match(line):
+                self.page_url = found[1]
+            elif ready := _READY.match(line):
                 break
         log = self._log.warnings()
-        if not (ready and page):
+        if not ready:
             raise RuntimeError(log or "ottla did not start")
         # The broker only warns, as Kafka does. But a test with a mistyped option would prove nothing.
         if unknown := _UNKNOWN_KEYS.search(log):
             raise TypeError(f"Unknown options or broker settings: {unknown[1]}")
-        self.bootstrap_servers, self.page_url = ready[1], page[1]
+        self.bootstrap_servers = ready[1]
         self._log.watch(self.bootstrap_servers, self.controls_url)
 
     def warnings(self) -> str:
@@ -134,7 +135,6 @@ def _arguments(topics, brokers, fixture, seed, settings):
         settings.setdefault("listeners", "PLAINTEXT://127.0.0.1:0")
     else:
         arguments = ["cluster", f"--brokers={brokers}", "--port=0"]
-    arguments.append(f"--http={settings.get('ottla.http.listener', '127.0.0.1:0')}")
     # The broker ends when its standard input closes, so it also ends if this process is killed.
     arguments += ["--memory", "--until-input-ends", "--test-controls=127.0.0.1:0"]
     arguments += [f"--topic={topic}" for topic in topics]

@@ -8,6 +8,7 @@ use crate::nodes::http_proxy::HttpProxy;
 use crate::nodes::links::{NodeAddress, Proxy};
 use crate::nodes::process::Process;
 use ottla_config::BrokerConfig;
+use ottla_config::broker::HTTP_NAME;
 use ottla_node::broker::{InitialTopics, Listening, Node, NodeError, NodeOptions};
 use ottla_node::reset_memory::ResetMemory;
 use ottla_system as system;
@@ -61,6 +62,8 @@ pub struct Member {
     /// Host and port for clients, from the first start on.
     address: Arc<OnceLock<String>>,
     pub registry_url: Arc<OnceLock<String>>,
+    /// A restart keeps the port that the page has got in place of a busy one.
+    page_port: Arc<OnceLock<u16>>,
     run: Mutex<Option<Arc<Run>>>,
 }
 
@@ -100,6 +103,7 @@ impl Member {
             _ports: ports,
             address: Arc::default(),
             registry_url: Arc::default(),
+            page_port: Arc::default(),
             run: Mutex::default(),
         }
     }
@@ -130,7 +134,7 @@ impl Member {
         let ending = start.ending;
         let (report, reported) = oneshot::channel();
         let registry = start.registry;
-        let registry_url = self.registry_url.clone();
+        let (registry_url, page_port) = (self.registry_url.clone(), self.page_port.clone());
         system::spawn(async move {
             let listening = run.listening().await;
             let port = |address: Option<&std::net::SocketAddr>| address.map(|address| address.port());
@@ -144,8 +148,10 @@ impl Member {
             if let Some(url) = url {
                 registry_url.get_or_init(|| url.clone());
             }
+            let http = listening.as_ref().ok().and_then(|node| port(node.http.as_ref()));
+            let _ = http.map(|port| page_port.set(port));
             let proxies = [
-                page.zip(listening.as_ref().ok().and_then(|node| port(node.http.as_ref()))),
+                page.zip(http),
                 registry.zip(url.and_then(|url| url.rsplit_once(':')?.1.parse().ok())),
             ];
             proxies.iter().flatten().for_each(|(proxy, port)| proxy.add(id, *port));
@@ -176,7 +182,11 @@ impl Member {
                 .map(RunKind::Process)
                 .map_err(Error::io(format!("{} cannot be started", self.name)));
         }
+        let mut ports = self.options.ports.clone();
+        let page_port = self.page_port.get().filter(|_| self.config().is_http_implicit);
+        ports.extend(page_port.map(|port| (HTTP_NAME.to_owned(), *port)));
         let options = NodeOptions {
+            ports,
             topics: InitialTopics {
                 topics: topics
                     .iter()

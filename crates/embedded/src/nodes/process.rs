@@ -55,9 +55,8 @@ impl Process {
         let (pid, output) = pid.zip(child.stdout.take()).ok_or(io::ErrorKind::BrokenPipe)?;
         let (report, listening) = watch::channel(None);
         let mut waiting = Tasks::new();
-        let has_page = config.roles.broker && config.http_listener().is_some();
         waiting.spawn(async move {
-            read_output(output, has_page, &report).await;
+            read_output(output, &report).await;
             let _ = child.wait().await;
         });
         Ok(Process {
@@ -123,17 +122,15 @@ impl Process {
 }
 
 /// Reads the output to its end, and reports the addresses in it.
-async fn read_output(output: ChildStdout, has_page: bool, report: &watch::Sender<Option<Listening>>) {
+async fn read_output(output: ChildStdout, report: &watch::Sender<Option<Listening>>) {
     let mut lines = BufReader::new(output).split(b'\n');
-    let mut addresses = Vec::new();
-    let mut registry_url = None;
+    let (mut http, mut registry_url) = (None, None);
     while let Ok(Some(line)) = lines.next_segment().await {
         let line = String::from_utf8_lossy(&line);
-        addresses.extend(addresses_in(&line));
         registry_url = registry_url.or(line.strip_prefix("The schema registry is at ").map(str::to_owned));
-        let http = page_in(&line);
-        if !addresses.is_empty() && http.is_some() == has_page {
-            let addresses = std::mem::take(&mut addresses);
+        http = http.or(page_in(&line));
+        let addresses = Vec::from_iter(addresses_in(&line));
+        if !addresses.is_empty() {
             let lines = Vec::new();
             report.send_replace(Some(Listening {
                 addresses,

@@ -17,7 +17,7 @@ pub enum NodeError {
     #[error("{0}")]
     Security(SecurityError),
     /// A socket cannot be opened, for example because its port is in use.
-    #[error("{key}: {endpoint}: {error}")]
+    #[error("{key}: {endpoint}: {error}{}", advice_for_port(key, error))]
     Bind {
         /// The configuration key that names the endpoint.
         key: &'static str,
@@ -60,5 +60,13 @@ impl NodeError {
             NodeError::Bind { error, .. } => error.kind() == io::ErrorKind::AddrInUse,
             other => matches!(other, NodeError::LogDir(DirError::Locked(_))),
         }
+    }
+}
+
+fn advice_for_port(key: &str, error: &io::Error) -> &'static str {
+    if key == "listeners" && error.kind() == io::ErrorKind::AddrInUse {
+        ". Stop the program that has this port, or choose another one with --port N or in listeners"
+    } else {
+        ""
     }
 }

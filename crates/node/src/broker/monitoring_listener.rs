@@ -7,6 +7,7 @@ use crate::monitoring::{Connections, MonitoredNode, PageHost};
 use crate::registry_host::HostedRegistry;
 use crate::services::Services;
 use ottla_config::broker::{HTTP_CLIENT_LISTENER, HTTP_LISTENER, HTTP_WRITES};
+use ottla_config::listener::Endpoint;
 use ottla_config::value::Value;
 use ottla_config::voters::Address;
 use ottla_config::{BrokerConfig, ConfigError};
@@ -44,11 +45,11 @@ pub fn bind(config: &BrokerConfig, ports: &sockets::Ports) -> Result<Option<Http
         return Ok(None);
     };
     check_client_listener(config)?;
-    let socket = sockets::listen(
-        HTTP_LISTENER,
-        &sockets::with_port(&endpoint, ports),
-        sockets::options(config),
-    )?;
+    let listen = |endpoint| sockets::listen(HTTP_LISTENER, &endpoint, sockets::options(config));
+    let socket = match listen(sockets::with_port(&endpoint, ports)) {
+        Err(error) if error.is_busy() && config.is_http_implicit => listen(Endpoint { port: 0, ..endpoint }),
+        bound => bound,
+    }?;
     let bound = socket
         .local_addr()
         .map_err(|error| NodeError::System(format!("{HTTP_LISTENER}: {error}")))?;

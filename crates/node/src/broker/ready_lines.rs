@@ -52,9 +52,12 @@ impl Announcement {
         let data = config.log_dirs().join(", ");
         let metadata = config.metadata_log_dir();
         let line = if config.roles.broker {
-            format!(
-                "Ottla node {id} listens on {listeners}, data in {data}, acknowledged from the page cache, as Kafka does"
-            )
+            let promise = if config.is_temporary {
+                "deleted when the node stops"
+            } else {
+                "acknowledged from the page cache, as Kafka does"
+            };
+            format!("Ottla node {id} listens on {listeners}, data in {data}, {promise}")
         } else {
             format!("Ottla controller {id} listens on {listeners}, metadata in {metadata}, acknowledged from the disk")
         };
@@ -78,12 +81,12 @@ impl Announcement {
             listeners: &self.listeners,
             date: &calendar::log_date(now),
         };
-        // This comes first, so that a script has read it when it finds that the node is ready.
+        // These come first, so that a script has read them when it finds that the node is ready.
         let registry = self
             .registry_url
             .iter()
             .map(|url| format!("The schema registry is at {url}"));
-        let mut lines = Vec::from_iter(registry.chain([self.line.clone()]));
+        let mut lines = Vec::from_iter(registry);
         let is_public = self.http.is_some_and(|http| http.ip().is_unspecified());
         let reach = if is_public { ", on all addresses" } else { "" };
         let scheme = self.scheme;
@@ -94,6 +97,7 @@ impl Announcement {
             Some(http) => lines.push(format!("The metrics are at {scheme}://{http}/metrics{reach}")),
             None => {}
         }
+        lines.push(self.line.clone());
         lines.extend(self.startup_lines.lines(&node));
         Listening {
             addresses: self.addresses.clone(),

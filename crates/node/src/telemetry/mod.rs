@@ -60,7 +60,11 @@ impl Sender<'_> {
 impl ClientMetrics {
     pub fn new(config: &BrokerConfig) -> ClientMetrics {
         ClientMetrics {
-            table: config.http_listener().map(|_| Mutex::default()),
+            // Clients would get two APIs more than from Kafka, although the user has set up no monitoring.
+            table: config
+                .http_listener()
+                .filter(|_| !config.is_http_implicit)
+                .map(|_| Mutex::default()),
             outbox: config.otlp_endpoint().map(|url| Arc::new(Outbox::new(url))),
         }
     }

@@ -24,10 +24,6 @@ use std::time::Duration;
 /// The Java class that log lines name as their source.
 const LOGGER: &str = "org.apache.kafka.tools.consumer.ConsoleConsumer";
 
-/// A hint that members of classic groups print to standard error.
-const NEW_PROTOCOL: &str = "The consumer rebalance protocol (KIP-848) is production-ready! Set group.protocol=consumer to try it out. \
-                            See https://kafka.apache.org/documentation/#consumer_rebalance_protocol";
-
 /// Size of the output buffer.
 const BUFFER: usize = 256 << 10;
 
@@ -44,11 +40,7 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
         ToolExit::with(1)
     };
     let settings = wanted.settings().map_err(|error| unknown(error.to_string()))?;
-    let is_classic = settings.classic;
     let mut consumer = Consumer::new(settings);
-    if wanted.partition.is_none() && is_classic {
-        print_error(NEW_PROTOCOL);
-    }
     let Ok(mut printing) = Printer::new(&options, &wanted.formatter, LOGGER) else {
         // Kafka's tool parses `--max-messages` only now, after it has created the consumer.
         print_error(processed(0));

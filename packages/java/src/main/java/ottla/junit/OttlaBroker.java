@@ -94,7 +94,7 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
         StringBuilder output = new StringBuilder();
         for (String line = lines.readLine(); line != null; line = lines.readLine()) {
             output.append(line).append('\n');
-            if (find(READY, output) != null && find(PAGE, output) != null) {
+            if (find(READY, output) != null) {
                 if (!options.ignoresUnknownSettings()) {
                     refuseUnknownKeys(process, log);
                 }

@@ -108,7 +108,6 @@ public final class OttlaOptions {
         } else {
             arguments.addAll(List.of("cluster", "--brokers=" + brokers, "--port=0"));
         }
-        arguments.add("--http=" + settings.getOrDefault("ottla.http.listener", "127.0.0.1:0"));
         // The broker ends when its standard input closes, so it also ends if the JVM is killed.
         arguments.addAll(List.of("--memory", "--until-input-ends", "--test-controls=127.0.0.1:0"));
         arguments.add("--fixtures-dir=" + fixturesDir.toAbsolutePath());
