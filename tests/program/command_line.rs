@@ -133,6 +133,22 @@ fn a_node_without_a_file_has_the_page_even_if_its_port_is_busy() {
 }
 
 #[test]
+fn a_file_of_client_properties_is_never_used_with_the_default_address() {
+    for tool in [
+        "doctor",
+        "search --topic t",
+        "decommission --broker 4",
+        "mirror status --from a:1",
+    ] {
+        let ran = tool::run(&format!("{tool} --command-config /dev/null"));
+        assert!(
+            ran.code == Some(2) && ran.errors.contains("required arguments"),
+            "{ran:?}"
+        );
+    }
+}
+
+#[test]
 fn the_file_of_a_broker_with_zookeeper_is_refused() {
     let folder = TestFolder::make();
     let (file, data) = (folder.join("server.properties"), folder.join("data"));

@@ -11,7 +11,7 @@ pub fn with_default_server(usage: &Usage, mut arguments: Vec<String>) -> Vec<Str
     let takes_server = |usage: &Usage| usage.options().any(|option| option.name() == "--bootstrap-server");
     let Some(first) = arguments
         .first()
-        .filter(|_| !arguments.iter().any(|word| names_cluster(word)))
+        .filter(|_| !arguments.iter().any(|word| names_cluster(usage, word)))
     else {
         return arguments;
     };
@@ -26,12 +26,13 @@ pub fn with_default_server(usage: &Usage, mut arguments: Vec<String>) -> Vec<Str
 }
 
 /// Options may be abbreviated. A file of client properties may have an address, or be meant for another cluster.
-fn names_cluster(word: &str) -> bool {
+fn names_cluster(usage: &Usage, word: &str) -> bool {
     let name = word.split('=').next().unwrap_or_default();
     let option = name.strip_prefix('-').unwrap_or_default().trim_start_matches('-');
     word.contains("bootstrap.servers")
-        || matches!(option, "b" | "C" | "command-config")
-        || option.starts_with("boot")
+        || matches!(option, "b" | "C" | "c")
+        || ["boot", "command-c"].iter().any(|start| option.starts_with(start))
+        || (option.starts_with("co") && !usage.commands.is_empty())
         || option.ends_with(".config")
 }
 
@@ -47,6 +48,9 @@ mod tests {
             "features @ describe",
             "cluster cluster-id @",
             "cluster cluster-id -C a:1",
+            "cluster cluster-id -c file",
+            "cluster unregister --id 2 --config file",
+            "topics --list --command-config file",
             "topics --list --bootstrap-server=a:1",
             "configs --describe --bootstrap-controller a:1",
             "producer-perf-test --command-property bootstrap.servers=a:1",

@@ -19,7 +19,9 @@ pub fn connection() -> [Arg; 2] {
             "command-config",
             "FILE",
             "Client properties, such as those for TLS and SASL",
-        ),
+        )
+        // The file is probably meant for another cluster than the default one.
+        .requires("bootstrap-server"),
     ]
 }
 
