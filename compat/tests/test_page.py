@@ -86,6 +86,14 @@ def test_dead_letter_of_spring_shows_its_numbers_and_can_be_edited_and_sent_agai
     assert {header["key"]: header["value"].encode() for header in copy["headers"]} == kept
 
 
+def test_value_with_carriage_returns_is_not_offered_for_editing(page, broker):
+    produce(broker, [(b"hl7", b"MSH\rPID")])
+    page.click("button", "Reload")
+    page.click("summary", "hl7")
+    page.click("button", "Send again")
+    page.shows("dialog", "value cannot be edited")
+
+
 def test_edited_record_keeps_its_schema_and_its_message_type():
     with node_with_page({"ottla.schema.registry.listeners": "127.0.0.1:$second_port"}) as broker:
         schema = 'syntax = "proto3"; message A { string a = 1; } message B { int32 b = 1; }'

@@ -98,12 +98,17 @@ def test_no_match_differs_from_an_error(broker, orders):
     assert not broker.partitions("unknown")
 
 
-@pytest.mark.parametrize("field", ["id>=1", "$..id=1", "items[-1].sku=B", "id=1 AND to.city=Oslo", "id = 1", "id"])
-def test_condition_that_is_not_understood_is_refused(broker, orders, field):
-    result = run(command(broker, {"topic": "orders", "field": field}), check=False)
+@pytest.mark.parametrize(
+    "query",
+    [{"field": field} for field in ("id>=1", "$..id=1", "items[-1].sku=B", "id=1 AND id>0", "to.city=O*", "id")]
+    + [{"header": header} for header in ("trace!=other", "trace==other", "trace = other")],
+    ids=str,
+)
+def test_condition_that_is_not_understood_is_refused(broker, orders, query):
+    result = run(command(broker, {"topic": "orders", **query}), check=False)
     assert result.returncode == 2 and "not a valid condition" in result.stderr
     if broker.kind == "ottla":
-        assert post_to_page(broker, "search", topic="orders", field=field).status_code == 400
+        assert post_to_page(broker, "search", topic="orders", **query).status_code == 400
 
 
 def test_newest_come_first_across_partitions_and_sizes_of_records(enter):
@@ -202,6 +207,14 @@ def test_path_may_leave_out_only_the_wrappers_of_avro(kind, enter):
     )
     for field, count in ("a.int=7", 1), ("a=7", int(kind == "AVRO")):
         assert len(search(broker, topic="t", schema_registry=url, field=field)) == count, field
+
+
+def test_long_key_is_not_read_with_a_schema_whose_id_it_happens_to_begin_with(java, enter):
+    broker, _, prefix = start_with_schema(enter, "AVRO", '"int"')
+    key = prefix + b"\x31\x2d\x00"
+    write(java, broker, "t", [record(key, "x")])
+    [[message]] = [answer["messages"] for answer in search_answers(broker, topic="t")]
+    assert message["keyNumber"] == str(int.from_bytes(key))
 
 
 def test_what_was_produced_is_found_as_it_was_typed(enter):

@@ -18,7 +18,8 @@ const MAX_SCRAPES: usize = 4;
 /// The same for logins, so that someone who guesses passwords does not lock out the viewers that are logged in.
 const MAX_LOGINS: usize = 8;
 /// Maximum size of the body of a POST request.
-const MAX_BODY_BYTES: usize = 256 << 10;
+/// The cursor of a search takes about 40 bytes for each partition.
+const MAX_BODY_BYTES: usize = 1 << 20;
 /// Maximum size of the headers. It is large because browsers send the cookies of all programs that ever ran on the same
 /// host.
 const MAX_HEAD_BYTES: usize = 64 << 10;

@@ -30,6 +30,7 @@ impl Case {
                 None => plain.extend(["\\u", part]),
             }
         }
-        plain.to_lowercase().into_bytes().into()
+        // Greek has another small sigma at the end of a word.
+        plain.to_lowercase().replace('ς', "σ").into_bytes().into()
     }
 }

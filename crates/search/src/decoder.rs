@@ -97,13 +97,21 @@ impl<'a> Decoder<'a> {
             }
         };
         match found {
-            Ok(schema) => Ok(schema
-                .decode(&part.payload)
-                .map_or_else(Decoded::Failed, |json| Decoded::Json(json, schema))),
+            Ok(schema) => Ok(match schema.decode(&part.payload) {
+                Ok(json) if may_be_number && leaves_bytes(&*schema, &part.payload, &json) => Decoded::Plain,
+                Ok(json) => Decoded::Json(json, schema),
+                Err(problem) => Decoded::Failed(problem),
+            }),
             Err(SchemaError::Missing(reason)) => Ok(Decoded::Failed(reason)),
             Err(SchemaError::Unavailable(reason)) => Err(ClientError::general(&reason)),
         }
     }
+}
+
+/// Avro ignores bytes after a value, so a short schema would decode most numbers that begin like its id.
+fn leaves_bytes(schema: &dyn RecordSchema, payload: &[u8], json: &str) -> bool {
+    let shorter = payload.split_last().map(|(_, rest)| schema.decode(rest));
+    shorter.is_some_and(|decoded| decoded.as_deref() == Ok(json))
 }
 
 #[cfg(test)]

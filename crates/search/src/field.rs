@@ -71,13 +71,20 @@ impl Field {
         found.unwrap_or(false)
     }
 
+    /// Whether the text is the wanted instant, which may also be given in one of the units of Avro's timestamps.
+    fn is_at(&self, text: &str) -> bool {
+        let is_equal = |found: Timestamp| {
+            let units = [1_000_000, 1_000, 1].map(|unit| Some(i128::from(self.text.parse::<i64>().ok()?) * unit));
+            Some(found) == self.instant || units.contains(&Some(found.as_nanosecond()))
+        };
+        (self.instant.is_some() || self.number.is_some()) && text.parse().is_ok_and(is_equal)
+    }
+
     /// `json` is neither an object nor an array.
     fn equals(&self, json: &str) -> bool {
         if json.starts_with('"') {
-            let is_equal = |text: CompactString| {
-                self.case.equals(text.as_bytes(), self.text.as_bytes())
-                    || (self.instant.is_some() && text.parse().ok() == self.instant)
-            };
+            let is_equal =
+                |text: CompactString| self.case.equals(text.as_bytes(), self.text.as_bytes()) || self.is_at(&text);
             serde_json::from_str(json).is_ok_and(is_equal)
         } else if self.number.is_some() {
             Number::parse(json) == self.number
@@ -162,6 +169,7 @@ impl<'de> Visitor<'de> for Walk<'_> {
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<bool, A::Error> {
         let (only, rest) = match self.rest {
             [Step::Index(index), rest @ ..] => (Some(*index), rest),
+            [Step::Name(digits), rest @ ..] if digits.parse::<usize>().is_ok() => (digits.parse().ok(), rest),
             [Step::AnyItem, rest @ ..] => (None, rest),
             rest => (None, rest),
         };
@@ -200,7 +208,7 @@ mod tests {
     fn a_path_leads_through_objects_arrays_and_unions() {
         let found = "a.id=9007199254740993 $.a.x=1.5 .a.x=15e-1 a.big=12345678901234567890.120 items.n=té items.n=null \
                      items[0].n=té $.items[*].n=null $['items'][1][\"n\"]=null u=7 u.int=7 d.e=true $['d.e']=true \
-                     tags=7 tags[0]='x=1' tags[1]=\"7\" at=2024-02-29T13:00:00.25+01:00";
+                     at=1709208000250 tags.1=7 tags=7 tags[0]='x=1' tags[1]=\"7\" at=2024-02-29T13:00:00.25+01:00";
         let missing = "a.id=9007199254740992 id=9007199254740993 a.big=12345678901234567890.13 a.x=-1.5 a.x=15 \
                        items.n=t items[1].n=té items[2].n=null a[0].x=1.5 u='7' items.n='null' items.n=TÉ A.x=1.5";
         for (conditions, expected) in [(found, true), (missing, false)] {

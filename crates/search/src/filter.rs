@@ -96,9 +96,9 @@ impl<'a> Filter<'a> {
             let finder = |spelling: String| Finder::new(&case.fold(spelling.as_bytes())).into_owned();
             spellings(text).into_iter().map(finder).collect()
         };
-        let split_header = |text: &'a String| {
-            text.split_once('=')
-                .map_or((&**text, None), |(name, value)| (name, Some(value)))
+        let parse_header = |text: &'a String| {
+            let reason = "Write a header as NAME or NAME=VALUE, without spaces. There are no other comparisons.";
+            split_header(text).ok_or_else(|| invalid(format!("{text} is not a valid condition. {reason}")))
         };
         let parse_field = |text: &String| {
             Field::parse(text, case).map_err(|reason| invalid(format!("{text} is not a valid condition. {reason}")))
@@ -112,7 +112,7 @@ impl<'a> Filter<'a> {
                 .as_ref()
                 .and_then(|key| serde_json::from_slice(&case.fold(key.as_bytes())).ok()),
             texts: text.iter().map(finders).collect(),
-            headers: header.iter().map(split_header).collect(),
+            headers: header.iter().map(parse_header).collect::<Result<_, _>>()?,
             fields: field.iter().map(parse_field).collect::<Result<_, _>>()?,
         })
     }
@@ -193,6 +193,14 @@ impl<'a> Filter<'a> {
         (needs_key && found.key.has_failed() && !has_long_key(found))
             || ((has_text || !self.fields.is_empty()) && found.value.has_failed())
     }
+}
+
+fn split_header(text: &str) -> Option<(&str, Option<&str>)> {
+    let Some((name, value)) = text.split_once('=') else {
+        return Some((text, None));
+    };
+    let is_operator = name.ends_with([' ', '!', '<', '>', '~']) || value.starts_with(['=', '~']);
+    (!is_operator).then_some((name, Some(value)))
 }
 
 /// A large long begins like a schema id. Without a registry to ask, a value without a schema is the best sign.

@@ -45,6 +45,12 @@ pub fn parse(condition: &str) -> Result<(Vec<Step>, String, bool), &'static str>
         _ if value.trim_end_matches('=').contains('=') => {
             Err("It can have only one =. Give each condition separately, or put a value with = in quotes.")
         }
+        _ if ["*", "&&", "||", " AND ", " OR ", " and ", " or "]
+            .iter()
+            .any(|word| value.contains(word)) =>
+        {
+            Err("There are no wildcards, and each condition is given separately. If it is the value, put it in quotes.")
+        }
         _ if value.starts_with(['{', '[', '~', '>', '<', '"']) || value != value.trim() => {
             Err("The value must be one text, number, true, false or null. If it is such a text, put it in quotes.")
         }
@@ -87,7 +93,12 @@ mod tests {
     fn the_syntax_of_other_languages_is_refused() {
         let paths = "a =1|a= 1|a==1|a!=1|a>=1|a=>1|a>1|a=~x|a|=1|a.=1|$..a=1|a.*.b=1|/a/b=1|a[-1]=1|a[0:2]=1|a[x]=1|\
                      a[0=1|a[0]b=1|a[?(@.b==1)]=1|a=1,b=2|a=1 AND b=2|a={\"b\":1}|a=[1]|a=\"open|a['=']";
-        for condition in paths.split('|').chain([&*format!("{}=1", ".a".repeat(51))]) {
+        let values = ["a=x*", "a=5 AND a>3", "a=5 || a>1"];
+        for condition in paths
+            .split('|')
+            .chain(values)
+            .chain([&*format!("{}=1", ".a".repeat(51))])
+        {
             assert!(parse(condition).is_err(), "{condition}");
         }
     }

@@ -127,7 +127,9 @@ function editor({ key, keyNumber, value, valueSchema, editable, headers }) {
   const shownValue = valueSchema?.subject ? indented(value) : value
   const parts = [['Key', keyNumber ?? key, editable[0] || keyNumber, 1], ['Value', shownValue, editable[1], 6]].map(([title, text, isEditable, rows]) => {
     const input = make('textarea', { name: title.toLowerCase(), rows, placeholder: text === null && 'null', spellcheck: 'false' }, text)
-    const element = isEditable ? field(title, input) : make('p', { class: 'soft' }, `The ${input.name} is binary or too long to edit.`)
+    // A text area would turn carriage returns into line feeds.
+    const element = isEditable && !text?.includes('\r') ? field(title, input)
+      : make('p', { class: 'soft' }, `The ${input.name} cannot be edited: it is binary, too long, or has carriage returns.`)
     return { input, element, before: input.value }
   })
   // After 32 headers, one entry stands for the rest.

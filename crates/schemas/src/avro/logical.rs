@@ -267,6 +267,10 @@ impl Clock {
     fn since_epoch(self, text: &str) -> Option<SignedDuration> {
         let with_date = (self == Clock::Time).then(|| format!("{}T{text}", EPOCH.date()));
         let pieces = Pieces::parse(with_date.as_deref().unwrap_or(text)).ok()?;
+        // The library would turn a leap second into the one before it.
+        if text.contains(":60") {
+            return None;
+        }
         let since = |date: Date, time| date.to_datetime(time).duration_since(EPOCH);
         match (self, pieces.time(), pieces.to_numeric_offset()) {
             (Clock::Date, None, None) => Some(since(pieces.date(), Time::MIN)),

@@ -73,7 +73,7 @@ fn a_value_that_does_not_fit_is_refused_instead_of_rounded_or_guessed() {
         ),
         (
             logical("int", "time-millis"),
-            &["'24:00'", "'12:00Z'", "-1", "86400000"],
+            &["'24:00'", "'23:59:60'", "'12:00Z'", "-1", "86400000"],
         ),
         (logical("long", "timestamp-millis"), &timestamps),
         (logical("long", "timestamp-nanos"), &["'2300-01-01T00:00Z'"]),
