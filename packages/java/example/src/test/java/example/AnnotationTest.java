@@ -34,6 +34,13 @@ class AnnotationTest {
     }
 
     @Test
+    void theListenersOfSpringsKraftModeAreKnown() {
+        TestContext test = new TestContextManager(WithKraftListeners.class).getTestContext();
+        assertThat(BrokerTest.listens(test.getApplicationContext().getBean(OttlaBroker.class))).isTrue();
+        test.markApplicationContextDirty(HierarchyMode.EXHAUSTIVE);
+    }
+
+    @Test
     void whatCannotWorkIsRefused() {
         assertThatThrownBy(new TestContextManager(WithPorts.class).getTestContext()::getApplicationContext)
                 .hasStackTraceContaining("a fixed port only for a single broker");
@@ -44,6 +51,10 @@ class AnnotationTest {
     @SpringBootTest(classes = Object.class, properties = "ottla.schema-registry=true")
     @EmbeddedOttla
     static class WithRegistry {}
+
+    @SpringBootTest(classes = Object.class)
+    @EmbeddedOttla(brokerProperties = "listeners=EXTERNAL://localhost:0,CONTROLLER://localhost:0")
+    static class WithKraftListeners {}
 
     @SpringBootTest(classes = Object.class)
     @EmbeddedOttla(count = 2, ports = {9092, 9093})

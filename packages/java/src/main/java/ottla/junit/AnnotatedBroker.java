@@ -46,6 +46,11 @@ final class AnnotatedBroker {
     private static Map<String, Object> defaults(EmbeddedOttla annotation, int count) {
         Map<String, Object> settings = new HashMap<>(
                 Map.of("num.partitions", annotation.partitions(), "default.replication.factor", count, "min.insync.replicas", 1));
+        if (String.join("\n", annotation.brokerProperties()).contains("EXTERNAL://")) {
+            // In KRaft mode, Spring's broker has these two listeners, and tests give them fixed ports.
+            settings.put("listener.security.protocol.map", "EXTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT");
+            settings.put("inter.broker.listener.name", "EXTERNAL");
+        }
         int[] fixed = Arrays.stream(annotation.ports()).filter(port -> port != 0).toArray();
         if (fixed.length > 1 || (fixed.length == 1 && count > 1)) {
             throw new IllegalArgumentException("@EmbeddedOttla supports a fixed port only for a single broker. "
