@@ -23,7 +23,7 @@ def ottla():
 
 @functools.cache
 def debug_build():
-    subprocess.run(["cargo", "build", "--quiet", "--bin", "ottla"], cwd=ROOT, check=True)
+    subprocess.run(["cargo", "build", "--quiet", "--features", "ottla/s3", "--bin", "ottla"], cwd=ROOT, check=True)
     return TARGET / "debug/ottla"
 
 

@@ -59,7 +59,7 @@ def test_kafka_4_4_still_gives_the_recorded_responses():
 
 @pytest.mark.slow
 def test_a_build_without_s3_refuses_it():
-    cargo_test("-p ottla-tier --lib settings::")
+    cargo_test("-p ottla-tier --lib settings::", features="")
 
 
 @pytest.mark.slow

@@ -163,7 +163,7 @@ fn batches_of_millions_of_records_delay_neither_other_producers_nor_shutdown() {
     let senders: Vec<TcpStream> = (0..16).map(send).collect();
     // Waits until the broker is busy with the batches.
     while broker.processor_time() < idle + Duration::from_millis(200) {
-        std::thread::yield_now();
+        crate::support::pause();
     }
     let began = Instant::now();
     assert_eq!(client.produce("t", 0, honest).unwrap().error_code, 0);

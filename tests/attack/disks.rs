@@ -43,7 +43,7 @@ fn a_replica_leaves_the_isr_if_its_disk_dies_while_nothing_is_written() {
             break dir;
         }
         assert!(Instant::now() < until, "the follower writes no checkpoint");
-        std::thread::yield_now();
+        crate::support::pause();
     };
     // The metadata log lies in a folder of its own, and may be written at any time.
     faults.only_in(dir.join(".ottla").to_str().unwrap());

@@ -105,7 +105,7 @@ impl Faults {
         let until = Instant::now() + TIMEOUT;
         while self.syncs() == 0 {
             assert!(Instant::now() < until, "nothing is flushed");
-            std::thread::yield_now();
+            crate::support::pause();
         }
     }
 

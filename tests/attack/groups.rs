@@ -53,7 +53,7 @@ fn await_coordinator(client: &mut Client) {
             return;
         }
         assert!(Instant::now() < until, "{found:?} {committed:?}");
-        std::thread::yield_now();
+        crate::support::pause();
     }
 }
 

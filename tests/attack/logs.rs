@@ -279,7 +279,7 @@ fn an_offset_commit_fails_if_it_cannot_be_flushed() {
     };
     // Waits until the group's coordinator is created and loaded.
     while commit() != 0 {
-        std::thread::yield_now();
+        crate::support::pause();
     }
     faults.only_in("/__consumer_offsets-");
     faults.syncs_fail(true);

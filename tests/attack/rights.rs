@@ -287,7 +287,7 @@ fn large_unauthorized_requests_delay_no_authorized_client() {
         }
         // By then the other requests are queued.
         while refused.load(Ordering::Relaxed) < 8 {
-            std::thread::yield_now();
+            crate::support::pause();
         }
         let mut admin = users::come(broker.address(), "admin");
         let before = refused.load(Ordering::Relaxed);

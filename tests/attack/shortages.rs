@@ -264,7 +264,7 @@ fn until(mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + TIMEOUT;
     while !holds() {
         assert!(Instant::now() < deadline, "it never happens");
-        std::thread::yield_now();
+        crate::support::pause();
     }
 }
 

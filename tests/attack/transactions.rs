@@ -134,7 +134,7 @@ fn a_transaction_left_open_by_a_kafka_broker_is_aborted_after_its_timeout() {
     client.await_leaders().unwrap();
     // The log has the record and the marker that aborts it.
     while client.stable_offset("t", 0).unwrap() != 2 {
-        std::thread::yield_now();
+        crate::support::pause();
     }
 }
 
@@ -171,7 +171,7 @@ fn offsets_of_a_transaction_in_prepare_commit_are_committed_at_startup() {
             break;
         }
         assert!(Instant::now() < until, "{answer:?}");
-        std::thread::yield_now();
+        crate::support::pause();
     }
 }
 
@@ -197,7 +197,7 @@ fn costly_patterns_for_transactional_ids_delay_no_other_client() {
     // Waits until the broker is busy with them.
     let busy = broker.processor_time() + Duration::from_secs(1);
     while broker.processor_time() < busy {
-        std::thread::yield_now();
+        crate::support::pause();
     }
     client.metadata().unwrap();
     for requester in requesters {

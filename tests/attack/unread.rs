@@ -201,7 +201,7 @@ fn a_cluster_takes_commands_although_its_output_is_not_read() {
         if Instant::now() > until {
             cluster.kill().unwrap();
         }
-        std::thread::yield_now();
+        crate::support::pause();
     }
     assert!(cluster.wait().unwrap().success());
 }

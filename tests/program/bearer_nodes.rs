@@ -120,7 +120,7 @@ fn nodes_and_tools_can_use_oauthbearer_and_nodes_renew_their_tokens() {
     let enough = given.load(Ordering::Relaxed) + 6;
     while given.load(Ordering::Relaxed) < enough {
         assert!(Instant::now() < until, "nobody asks for new tokens");
-        std::thread::yield_now();
+        crate::support::pause();
     }
     let described = topics(brokers[1].port, &config, &["--describe", "--topic", "a"]);
     let said = String::from_utf8(described.stdout).unwrap();

@@ -401,7 +401,7 @@ fn a_new_follower_can_fetch_the_metadata_snapshot_in_parts() {
             assert!(bytes(partition.records).is_empty());
             break id;
         }
-        std::thread::yield_now();
+        crate::support::pause();
     };
     let mut whole = Vec::new();
     loop {

@@ -46,7 +46,7 @@ fn settled<A>(mut ask: impl FnMut() -> A, error: impl Fn(&A) -> i16) -> A {
         if !passes || Instant::now() > until {
             return answer;
         }
-        std::thread::yield_now();
+        crate::support::pause();
     }
 }
 
@@ -199,7 +199,7 @@ fn await_state(client: &mut Client, wanted: &str) {
     let until = Instant::now() + TIMEOUT;
     while state(client) != wanted {
         assert!(Instant::now() < until, "never {wanted}");
-        std::thread::yield_now();
+        crate::support::pause();
     }
 }
 
@@ -337,7 +337,7 @@ fn all_partition_leaders_get_transaction_markers_even_if_the_coordinator_dies() 
     for node in [away, other] {
         while ended(&mut cluster.client(node), topics[node as usize - 1]) != Some(1) {
             assert!(Instant::now() < until, "broker {node} was never told");
-            std::thread::yield_now();
+            crate::support::pause();
         }
     }
     cluster.start_broker(home);

@@ -279,7 +279,7 @@ fn the_recovery_point_advances_past_full_segments() {
     let began = Instant::now();
     while !flushed() {
         assert!(began.elapsed() < TIMEOUT, "full segments are never flushed");
-        std::thread::yield_now();
+        crate::support::pause();
     }
     broker.kill();
 }

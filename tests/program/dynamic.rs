@@ -33,7 +33,7 @@ fn connect_when_open(port: u16) -> Client {
             Ok(client) => return client,
             Err(error) => assert!(Instant::now() < until, "never open: {error}"),
         }
-        std::thread::yield_now();
+        crate::support::pause();
     }
 }
 
@@ -41,7 +41,7 @@ fn await_that(what: &str, happens: impl Fn() -> bool) {
     let until = Instant::now() + TIMEOUT;
     while !happens() {
         assert!(Instant::now() < until, "never: {what}");
-        std::thread::yield_now();
+        crate::support::pause();
     }
 }
 

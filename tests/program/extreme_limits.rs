@@ -183,6 +183,6 @@ fn until(what: &str, mut has_happened: impl FnMut() -> bool) {
     let deadline = Instant::now() + TIMEOUT;
     while !has_happened() {
         assert!(Instant::now() < deadline, "waited in vain for {what}");
-        std::thread::yield_now();
+        crate::support::pause();
     }
 }

@@ -54,7 +54,7 @@ fn once_there<A>(mut ask: impl FnMut() -> A, error: impl Fn(&A) -> i16) -> A {
         if !(14..=16).contains(&error(&answer)) || Instant::now() > until {
             return answer;
         }
-        std::thread::yield_now();
+        crate::support::pause();
     }
 }
 
@@ -250,6 +250,6 @@ fn groups_become_empty_after_ten_thousand_members_disconnect_while_joining() {
             break;
         }
         assert!(Instant::now() < until, "{told:?}");
-        std::thread::yield_now();
+        crate::support::pause();
     }
 }

@@ -123,7 +123,7 @@ fn the_largest_batch_of_a_topic_is_compacted() {
         };
         while first(&mut client) == 0 {
             assert!(Instant::now() < until, "{limit}: it is never compacted");
-            std::thread::yield_now();
+            crate::support::pause();
         }
     }
     let default = 1_048_588;
@@ -211,7 +211,7 @@ fn topics_with_very_long_names_can_be_created_and_deleted() {
         let is_there = |partition: i32| dir.join(format!("{name}-{partition}")).exists();
         while !(0..12).all(is_there) {
             assert!(Instant::now() < until, "it is never moved");
-            std::thread::yield_now();
+            crate::support::pause();
         }
     }
     let (clean, said) = broker.stop();
@@ -229,7 +229,7 @@ fn topics_with_very_long_names_can_be_created_and_deleted() {
     };
     while dirs.iter().any(is_left) {
         assert!(Instant::now() < until, "its files are never deleted");
-        std::thread::yield_now();
+        crate::support::pause();
     }
 }
 

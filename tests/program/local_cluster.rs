@@ -93,7 +93,7 @@ impl Running {
             // A node that stops cleanly removes its lock file.
             while File::open(&lock).is_ok_and(|lock| lock.try_lock().is_err()) {
                 assert!(Instant::now() < until, "node {node} is left behind");
-                std::thread::yield_now();
+                crate::support::pause();
             }
         }
     }

@@ -66,7 +66,7 @@ fn a_deleted_topic_gives_its_memory_back_at_once() {
     let until = Instant::now() + Duration::from_secs(30);
     while is_left() {
         assert!(Instant::now() < until, "it is still there");
-        std::thread::yield_now();
+        crate::support::pause();
     }
     broker.stop();
 }

@@ -478,7 +478,7 @@ fn a_broker_that_waits_for_its_controller_is_unhealthy() {
     };
     let until = Instant::now() + Duration::from_secs(30);
     while TcpStream::connect(("127.0.0.1", http)).is_err() && Instant::now() < until {
-        std::thread::yield_now();
+        crate::support::pause();
     }
     assert_eq!(watched.get("/health"), (503, "The node is starting.\n".to_owned()));
 }

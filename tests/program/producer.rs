@@ -49,7 +49,7 @@ fn ends_with(client: &mut Client, end: i64) {
             return;
         }
         assert!(Instant::now() < until, "{found:?} instead of {end}");
-        std::thread::yield_now();
+        crate::support::pause();
     }
 }
 

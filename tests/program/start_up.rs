@@ -243,7 +243,7 @@ fn await_folders(prefix: &str, dirs: &[&Path], count: usize) {
     let until = Instant::now() + Duration::from_secs(60);
     while dirs.iter().map(there).sum::<usize>() < count {
         assert!(Instant::now() < until, "no {count} folders {prefix}");
-        std::thread::yield_now();
+        crate::support::pause();
     }
 }
 

@@ -104,7 +104,7 @@ fn replication_does_not_exceed_the_throttled_rate() {
             return;
         }
         assert!(passed < TIMEOUT, "it is never copied: {copied} of {all} bytes");
-        std::thread::yield_now();
+        crate::support::pause();
     }
 }
 

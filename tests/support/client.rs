@@ -182,7 +182,7 @@ impl<S: Read + Write> Client<S> {
             if Instant::now() > until {
                 return Err(io::Error::other(format!("never as expected: {metadata:?}")));
             }
-            std::thread::yield_now();
+            crate::support::pause();
         }
     }
 

@@ -90,7 +90,7 @@ impl Cluster {
         let until = Instant::now() + TIMEOUT;
         while self.log(node, topic).len() < bytes {
             assert!(Instant::now() < until, "{bytes} bytes are never appended");
-            std::thread::yield_now();
+            crate::support::pause();
         }
     }
 
@@ -159,7 +159,7 @@ impl Cluster {
                 Instant::now() < until,
                 "{follower} does not follow {leader}: {lengths:?} bytes"
             );
-            std::thread::yield_now();
+            crate::support::pause();
         }
     }
 }

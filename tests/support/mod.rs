@@ -194,6 +194,11 @@ impl Start {
     }
 }
 
+/// Comes between two looks at a condition. Without it, a test that waits would take a core from its brokers.
+pub fn pause() {
+    std::thread::sleep(Duration::from_millis(5));
+}
+
 fn port_in(line: &str) -> Option<u16> {
     let (_, after) = line.split_once(" listens on 127.0.0.1:")?;
     after.split(',').next()?.trim().parse().ok()
@@ -318,7 +323,7 @@ impl Broker {
             if let Some(status) = self.child.try_wait().expect("a child can be waited for") {
                 return (status.success(), self.said());
             }
-            std::thread::yield_now();
+            pause();
         }
         (false, format!("it goes on: {}", self.kill()))
     }

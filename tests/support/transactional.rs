@@ -44,7 +44,7 @@ pub fn until_ready<T>(mut ask: impl FnMut() -> (i16, T)) -> (i16, T) {
             return (code, answer);
         }
         assert!(Instant::now() < until, "error {code} for too long");
-        std::thread::yield_now();
+        crate::support::pause();
     }
 }
 

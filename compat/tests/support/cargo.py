@@ -15,8 +15,9 @@ def cargo(command, wrapper="", **env):
     return result.stdout
 
 
-def cargo_test(options, wrapper="", **env):
-    output = cargo(f"test {options}", wrapper, **env)
+def cargo_test(options, wrapper="", features="--features ottla/s3", **env):
+    """By default, this uses the build of scripts/test."""
+    output = cargo(f"test {features} {options}", wrapper, **env)
     assert re.search(r"test result: ok\. [1-9]", output), f"cargo test {options} has found no test"
 
 
