@@ -60,6 +60,19 @@ def test_additions_behave_like_those_of_kafka_4_4(file):
         compare(file, toolbox)
 
 
+@pytest.mark.needs("ip", "user-namespaces")
+def test_commands_find_a_plain_broker_without_its_address(enter):
+    node = Node(flags="--memory")
+    node.wrapper = ["unshare", "--map-root-user", "--net", "sh", "-ec", 'ip link set lo up; exec "$@"', "sh"]
+    enter(node).wait_for_log("The page is at http://127.0.0.1:9080/")
+    beside = [f"nsenter --target {node.popen.pid} --user --net --preserve-credentials", ottla()]
+    run(*beside, "console-producer --topic t", input="first\n")
+    assert run(*beside, "topics --list").stdout == "t\n"
+    assert "first" in run(*beside, "search --topic t").stdout
+    assert "active brokers: 1" in run(*beside, "doctor", check=False).stdout
+    assert "--bootstrap-server must be specified" in run(*beside, "kafka-topics --list", check=False).stderr
+
+
 def compare(file, toolbox):
     lines = [line for line in file.read_text().splitlines() if line.strip() and not line.startswith("#")]
     differences = []
