@@ -122,6 +122,8 @@ class Process:
     @contextlib.contextmanager
     def paused(self):
         self.popen.send_signal(signal.SIGSTOP)
+        # Its other threads run on until one of them has taken the signal.
+        os.waitid(os.P_PID, self.popen.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
         try:
             yield
         finally:
