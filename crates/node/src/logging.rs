@@ -19,6 +19,8 @@ use tracing_subscriber::util::SubscriberInitExt;
 pub const ADMIN: &str = "ottla::admin";
 /// The target of changes of brokers, leaders and ISRs.
 pub const STATE: &str = "ottla::state";
+/// The name of the statement that logs how partitions return to normal.
+pub(crate) const RECOVERY: &str = "recovery";
 /// The target of rebalances.
 pub const GROUPS: &str = "ottla::group";
 /// The target of transactions that time out, and of fenced producers.

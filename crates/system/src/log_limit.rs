@@ -22,6 +22,8 @@ pub struct Statement {
     pub id: usize,
     /// How many of its lines one cause may have in a window.
     pub max_lines: usize,
+    /// Its own window lasts this many of the usual ones.
+    pub windows: usize,
     /// Whether its summaries must name every subject, and never mix causes. Its caller has to limit it then.
     pub is_audited: bool,
 }
@@ -38,6 +40,7 @@ struct Counts {
     /// Its summary has the lines of causes that came after the limit for all was reached.
     all: Count,
     by_cause: BTreeMap<u64, Count>,
+    ended_windows: usize,
 }
 
 #[derive(Default)]
@@ -61,7 +64,7 @@ impl LogLimit {
     /// Returns the line if it is to be written now, or a summary that is full.
     pub fn admit(&mut self, now: Instant, statement: Statement, cause: u64, line: Line) -> Option<Line> {
         self.window_end.get_or_insert(now + WINDOW);
-        let Counts { all, by_cause } = self.statements.entry(statement).or_default();
+        let Counts { all, by_cause, .. } = self.statements.entry(statement).or_default();
         if statement.is_audited && by_cause.len() >= MAX_AUDITED_CAUSES && !by_cause.contains_key(&cause) {
             return Some(line);
         }
@@ -85,18 +88,29 @@ impl LogLimit {
         self.window_end
     }
 
-    /// Begins the next window, and returns the summaries of this one.
-    pub fn end_window(&mut self, now: Instant) -> Vec<Line> {
+    /// Begins the next window, and returns the summaries that are due. After the last one, all are due.
+    pub fn end_window(&mut self, now: Instant, is_last: bool) -> Vec<Line> {
         let mut summaries = Vec::new();
-        self.statements.retain(|statement, Counts { all, by_cause }| {
-            by_cause.retain(|_, own| {
-                summaries.extend(own.summarize(statement.max_lines));
-                own.written > 0
-            });
-            summaries.extend(all.summarize(MAX_BUSY_CAUSES * statement.max_lines));
-            all.written += by_cause.values().map(|own| own.written).sum::<usize>();
-            all.written > 0
-        });
+        self.statements.retain(
+            |statement,
+             Counts {
+                 all,
+                 by_cause,
+                 ended_windows,
+             }| {
+                *ended_windows += 1;
+                if *ended_windows % statement.windows != 0 && !is_last {
+                    return true;
+                }
+                by_cause.retain(|_, own| {
+                    summaries.extend(own.summarize(statement.max_lines));
+                    own.written > 0
+                });
+                summaries.extend(all.summarize(MAX_BUSY_CAUSES * statement.max_lines));
+                all.written += by_cause.values().map(|own| own.written).sum::<usize>();
+                all.written > 0
+            },
+        );
         self.window_end = (!self.statements.is_empty()).then_some(now + WINDOW);
         summaries
     }
@@ -161,6 +175,7 @@ mod tests {
     const STATEMENT: Statement = Statement {
         id: 1,
         max_lines: 2,
+        windows: 1,
         is_audited: false,
     };
 
@@ -173,7 +188,7 @@ mod tests {
             line.fields.push(("topic", Json::text(*topic)));
             written.extend(limit.admit(now, STATEMENT, *cause, line));
         }
-        written.extend(limit.end_window(now));
+        written.extend(limit.end_window(now, false));
         let text = |line: &Line| line.format().split_once(" t: ").unwrap().1.to_owned();
         written.iter().map(text).collect()
     }
@@ -201,6 +216,21 @@ mod tests {
         assert!(window(&mut limit, &[]).is_empty());
         assert_eq!(limit.window_end(), None);
         assert_eq!(window(&mut limit, &flood).len(), 4);
+    }
+
+    #[test]
+    fn a_statement_with_a_longer_window_has_fewer_summaries() {
+        let (mut limit, now) = (LogLimit::new(), Instant::now());
+        let statement = Statement {
+            windows: 6,
+            ..STATEMENT
+        };
+        let mut lines = Vec::new();
+        for window in 1..=13 {
+            lines.extend((0..5).filter_map(|_| limit.admit(now, statement, 1, Line::new(Level::INFO, "t", "Back"))));
+            lines.extend(limit.end_window(now, window == 13));
+        }
+        assert_eq!(lines.len(), 2 + 3);
     }
 
     #[test]

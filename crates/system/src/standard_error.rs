@@ -67,19 +67,19 @@ pub fn write_limited(statement: Statement, line: Line) {
 fn write_due_summaries() -> Option<Duration> {
     let is_due = LIMIT.lock().window_end()? <= Instant::now();
     if is_due {
-        write_summaries();
+        write_summaries(false);
     }
     Some(LIMIT.lock().window_end()?.saturating_duration_since(Instant::now()))
 }
 
-fn write_summaries() {
-    let summaries = LIMIT.lock().end_window(Instant::now());
+fn write_summaries(is_last: bool) {
+    let summaries = LIMIT.lock().end_window(Instant::now(), is_last);
     summaries.iter().for_each(|line| write_line(&line.format()));
 }
 
 /// Waits until everything is written, but at most for `max`, and only while the reader keeps reading.
 pub fn finish(max: Duration) {
-    write_summaries();
+    write_summaries(true);
     ERRORS.finish(max);
 }
 

@@ -24,6 +24,8 @@ use tokio::sync::watch;
 use tokio::time::{sleep, sleep_until, timeout};
 use tracing::debug;
 
+const EXPANDED: &str = "ISR expanded";
+
 /// The controller handles no heartbeat while it decides on a request, so a request must not take long.
 pub(super) const MAX_PARTITIONS_PER_REQUEST: usize = 5_000;
 /// Pause before a failed request is repeated.
@@ -198,7 +200,12 @@ fn take_in(asked: &SentProposals, response: AlterPartitionResponse) -> Vec<(Uuid
     }
     for (explained, changes) in changes {
         if let Some((message, reason)) = explained {
-            partitions::log(message, Kind::Normal(&reason), &changes);
+            let kind = if message == EXPANDED {
+                Kind::Recovery
+            } else {
+                Kind::Normal
+            };
+            partitions::log(message, kind(&reason), &changes);
         }
     }
     again
@@ -211,5 +218,5 @@ fn explain(change: &Transition<Vec<NodeId>>) -> Option<(&'static str, String)> {
         let reason = format!("broker {id} has not caught up within replica.lag.time.max.ms, or has lost records");
         return Some(("ISR shrunk", reason));
     }
-    only_in(&change.to, &change.from).map(|id| ("ISR expanded", format!("broker {id} has caught up")))
+    only_in(&change.to, &change.from).map(|id| (EXPANDED, format!("broker {id} has caught up")))
 }

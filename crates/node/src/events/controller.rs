@@ -116,12 +116,14 @@ fn log_partitions(
     transitions: &[Transition<Vec<NodeId>>],
     actor: Option<&Actor>,
 ) {
+    let is_preferred = matches!(reason, Reason::Preferred);
     let reason = explain(reason);
     let (message, kind) = match event {
         PartitionEvent::ReassignmentStarted => ("Reassignment started", Kind::Admin(actor)),
         PartitionEvent::ReassignmentCancelled => ("Reassignment cancelled", Kind::Admin(actor)),
         PartitionEvent::ReassignmentCompleted => ("Reassignment completed", Kind::Admin(actor)),
         PartitionEvent::LeaderChanged if actor.is_some() => ("Leader changed", Kind::Admin(actor)),
+        PartitionEvent::LeaderChanged if is_preferred => ("Leader changed", Kind::Recovery(&reason)),
         PartitionEvent::LeaderChanged => ("Leader changed", Kind::Normal(&reason)),
         PartitionEvent::LeaderElectedUncleanly => {
             if actor.is_some() {

@@ -1,7 +1,7 @@
 //! Logs the same change of any number of partitions: a few one by one, and many as a summary with the details at DEBUG.
 
 use crate::events::admin;
-use crate::logging::STATE;
+use crate::logging::{RECOVERY, STATE};
 use ottla_decisions::controller::events::{Actor, Transition};
 use ottla_system::standard_error::caused_by;
 use ottla_types::{NodeId, Offset};
@@ -18,6 +18,8 @@ const MAX_NAMED: usize = 10;
 pub enum Kind<'a> {
     /// Part of the cluster's normal work, for this reason.
     Normal(&'a str),
+    /// It undoes an earlier failure or stop, so there is no hurry to tell.
+    Recovery(&'a str),
     /// It costs availability or records, for this reason.
     Harmful(&'a str),
     /// An administrative change, if the client is known.
@@ -119,6 +121,9 @@ fn write(message: &str, kind: Kind<'_>, fields: Fields) {
     caused_by(message, || match kind {
         Kind::Normal(reason) => {
             info!(target: STATE, topic, partition, from, to, topics, partitions, reason, first, "{message}");
+        }
+        Kind::Recovery(reason) => {
+            info!(name: RECOVERY, target: STATE, topic, partition, from, to, topics, partitions, reason, first, "{message}");
         }
         Kind::Harmful(reason) => {
             warn!(target: STATE, topic, partition, from, to, topics, partitions, reason, first, "{message}");

@@ -1,6 +1,6 @@
 //! Writes log messages to standard error, one line each.
 
-use crate::logging::{ADMIN, AUTHORIZER, GROUPS, Levels, REQUESTS};
+use crate::logging::{ADMIN, AUTHORIZER, GROUPS, Levels, RECOVERY, REQUESTS};
 use arc_swap::ArcSwap;
 use ottla_system as system;
 use ottla_system::log_format::Line;
@@ -24,6 +24,8 @@ const MAX_VALUE_LENGTH: usize = 1_000;
 const MAX_SIMILAR_LINES: usize = 10;
 /// The same for changes, refusals and rebalances, of which a script or a deployment causes many.
 const MAX_SIMILAR_CHANGES: usize = 100;
+/// A broker with many partitions may take minutes to recover, so those lines are summed up for a minute.
+const RECOVERY_WINDOWS: usize = 6;
 
 /// Crates whose modules would mean little without the name of the crate.
 const NAMED_CRATES: [&str; 4] = ["http", "page", "system", "tls"];
@@ -66,6 +68,7 @@ impl<S: Subscriber> Layer<S> for Lines {
                 ADMIN | AUTHORIZER | GROUPS => MAX_SIMILAR_CHANGES,
                 _ => MAX_SIMILAR_LINES,
             },
+            windows: if about.name() == RECOVERY { RECOVERY_WINDOWS } else { 1 },
             // Each of these changes has cost a record in the metadata log, and needs the rights of an administrator.
             is_audited: line.target == ADMIN
                 && about
