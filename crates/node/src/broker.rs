@@ -7,7 +7,7 @@
 //!    If the log dirs are empty, `forming.rs` may first ask the controllers for their cluster.
 //! 2. It opens the metadata log, finds or elects the leader of the quorum, and reads the log to its end.
 //! 3. A controller begins to serve its listeners. If it is not the only voter, it has done so before step 2.
-//! 4. A broker registers, opens its logs, and waits until the controller has unfenced it.
+//! 4. A broker registers, opens its logs, begins to listen, and waits until the controller has unfenced it.
 //! 5. It creates the topics that it was asked for, and serves the listeners for clients.
 //!
 //! `Node` runs all this on threads of its own. `NodeAccess` and `Interceptor` are for test controls.
@@ -55,6 +55,7 @@ use crate::broker::registration::{register_controller, registration, stay_regist
 use crate::broker::registry_listener::RegistrySockets;
 use crate::broker::sockets::Bound;
 use crate::coordinator::groups::GroupCoordinators;
+use crate::coordinator::hanging::OpenTransactions;
 use crate::coordinator::shares::ShareCoordinators;
 use crate::coordinator::transactions::TransactionCoordinators;
 use crate::fetcher::Fetchers;
@@ -217,9 +218,13 @@ impl RunningNode {
             let request = config.roles.broker.then(request);
             let watch = |http| HttpListener::start(http, &services, listening.connections(), &sockets, hosted.clone());
             let http_listener = watchers.map(watch);
-            let broker = match request {
-                Some(request) => Some(Broker::start(request, timing, &services, &mut publisher, &fetchers).await?),
-                None => None,
+            let (broker, sockets) = match request {
+                Some(request) => {
+                    let loaded = Broker::load(request, timing, &services, &mut publisher, &fetchers).await?;
+                    let sockets = sockets.into_iter().map(Bound::listen).collect::<Result<_, _>>()?;
+                    (Some(Broker::start(loaded, &services, &fetchers).await?), sockets)
+                }
+                None => (None, sockets),
             };
             options.topics.create(&services).await?;
             listening.serve_clients(sockets).await;
@@ -302,15 +307,14 @@ impl RunningNode {
 }
 
 impl Broker {
-    /// Registers the broker with the controller at once, and resolves when the logs are open and the broker is
-    /// unfenced.
-    async fn start(
+    /// Registers the broker with the controller at once, and resolves when the logs are open.
+    async fn load(
         request: BrokerRegistrationRequest,
         timing: Timing,
         services: &Arc<Services>,
         publisher: &mut MetadataPublisher,
         fetchers: &Arc<Fetchers>,
-    ) -> Result<Broker, NodeError> {
+    ) -> Result<(Lifecycle, OpenTransactions), NodeError> {
         let config = services.metadata.config();
         let lifecycle = Lifecycle::start(
             request.clone(),
@@ -322,8 +326,17 @@ impl Broker {
         publisher.hosts(lifecycle.broker_epoch()).await?;
         // Open transactions are noted now, before clients can connect and begin new ones.
         let hanging = background_tasks::hanging(services).find();
-        let lifecycle = Arc::new(lifecycle);
         join(&lifecycle, &request.log_dirs, services, fetchers).await;
+        Ok((lifecycle, hanging))
+    }
+
+    /// Resolves when the broker is unfenced.
+    async fn start(
+        (lifecycle, hanging): (Lifecycle, OpenTransactions),
+        services: &Arc<Services>,
+        fetchers: &Arc<Fetchers>,
+    ) -> Result<Broker, NodeError> {
+        let (lifecycle, config) = (Arc::new(lifecycle), services.metadata.config());
         // Wait until this broker itself sees that it is unfenced, so that clients find it in the metadata as soon as
         // they can connect.
         let serves = |image: &Image| image.broker(config.node_id).filter(|broker| !broker.fenced).map(drop);

@@ -192,8 +192,27 @@ impl Worker {
 }
 
 /// Binds a listening socket. This happens before any connection is accepted, so that the start fails if the port is
-/// taken. SO_REUSEADDR lets a restarted node use its port while old connections are still in TIME_WAIT.
+/// taken.
 pub fn bind(address: SocketAddr, options: SocketOptions) -> io::Result<TcpListener> {
+    reserve(address, options)?.listen()
+}
+
+/// A socket that has its address, and refuses connections.
+pub struct ReservedSocket(TcpSocket, SocketOptions);
+
+impl ReservedSocket {
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.0.local_addr()
+    }
+
+    /// Fails if another socket that was only reserved has been quicker.
+    pub fn listen(self) -> io::Result<TcpListener> {
+        self.0.listen(self.1.backlog)
+    }
+}
+
+/// The first half of `bind`. SO_REUSEADDR lets a restarted node use its port while old connections are still in TIME_WAIT.
+pub fn reserve(address: SocketAddr, options: SocketOptions) -> io::Result<ReservedSocket> {
     let socket = if address.is_ipv4() {
         TcpSocket::new_v4()?
     } else {
@@ -209,7 +228,7 @@ pub fn bind(address: SocketAddr, options: SocketOptions) -> io::Result<TcpListen
         socket.set_recv_buffer_size(size)?;
     }
     socket.bind(address)?;
-    socket.listen(options.backlog)
+    Ok(ReservedSocket(socket, options))
 }
 
 /// Opens a connection that sends small writes at once (TCP_NODELAY).

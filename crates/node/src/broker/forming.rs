@@ -4,7 +4,7 @@
 
 use crate::broker::NodeError;
 use crate::broker::certificates;
-use crate::broker::sockets::Bound;
+use crate::broker::sockets::{Bound, Socket};
 use crate::format::automatic;
 use crate::net::empty_node::EmptyNode;
 use crate::services::Process;
@@ -119,7 +119,12 @@ impl Inquiry<'_> {
     async fn answer_others(&self, sockets: &[Bound], process: &Process) -> std::convert::Infallible {
         let name = self.config.controller_listener_names().first();
         let is_first = |bound: &&Bound| name.is_some_and(|name| name.eq_ignore_ascii_case(&bound.endpoint.listener));
-        let Some(Bound { socket, endpoint, .. }) = sockets.iter().find(is_first) else {
+        let Some(Bound {
+            socket: Socket::Listening(socket),
+            endpoint,
+            ..
+        }) = sockets.iter().find(is_first)
+        else {
             return std::future::pending().await;
         };
         let (_, live) = watch::channel(Arc::new(LiveConfig::new(self.config.clone())));

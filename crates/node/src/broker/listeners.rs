@@ -167,6 +167,10 @@ impl Listeners {
 
     /// Starts the task that accepts connections on this socket.
     fn serve(&mut self, bound: Bound) {
+        let socket = match bound.socket.into_listener() {
+            Ok(socket) => socket,
+            Err(failure) => return error!("{}: {failure}; the other listeners are served", bound.endpoint),
+        };
         let config = self.services.metadata.config();
         let anywhere = !bound.controller && config.answers_anywhere(&bound.endpoint);
         let secure = bound.endpoint.protocol.uses_tls();
@@ -190,7 +194,7 @@ impl Listeners {
         let (stop, stopping) = watch::channel(false);
         let services = self.services.clone();
         let buffers = self.buffers.clone();
-        let serving = listener::serve(bound.socket, Arc::new(listener), services, buffers, stopping);
+        let serving = listener::serve(socket, Arc::new(listener), services, buffers, stopping);
         let open = Open {
             stop,
             serving: critical_task::spawn("a listener", serving),

@@ -1,22 +1,61 @@
 //! The sockets of a node. They are opened before anything else, so that a port in use ends the start at once.
+//!
+//! Those of the broker refuse connections until its logs are loaded. A client that knew it as a leader would otherwise wait
+//! in their queue until its request timed out, instead of looking for the new leader.
 
 use crate::broker::NodeError;
 use crate::session::users;
 use ottla_config::BrokerConfig;
 use ottla_config::listener::Endpoint;
 use ottla_system as system;
-use ottla_system::{SocketOptions, TcpListener};
+use ottla_system::{ReservedSocket, SocketOptions, TcpListener};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use tracing::error;
 
+/// The socket of a listener.
+pub enum Socket {
+    Refusing(ReservedSocket),
+    Listening(TcpListener),
+}
+
+impl Socket {
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        match self {
+            Socket::Refusing(socket) => socket.local_addr(),
+            Socket::Listening(socket) => socket.local_addr(),
+        }
+    }
+
+    pub fn into_listener(self) -> io::Result<TcpListener> {
+        match self {
+            Socket::Refusing(socket) => socket.listen(),
+            Socket::Listening(socket) => Ok(socket),
+        }
+    }
+}
+
 /// A socket and the listener that it belongs to.
 pub struct Bound {
-    pub socket: TcpListener,
+    pub socket: Socket,
     pub endpoint: Endpoint,
     /// Whether the listener is one of `controller.listener.names`.
     pub controller: bool,
+}
+
+impl Bound {
+    /// Lets connections queue up from now on.
+    pub fn listen(self) -> Result<Bound, NodeError> {
+        let socket = self
+            .socket
+            .into_listener()
+            .map_err(cannot_bind("listeners", &self.endpoint))?;
+        Ok(Bound {
+            socket: Socket::Listening(socket),
+            ..self
+        })
+    }
 }
 
 /// Opens the sockets of all listeners in the configuration file.
@@ -28,11 +67,12 @@ pub fn bind(config: &BrokerConfig, ports: &Ports) -> Result<Vec<Bound>, NodeErro
         .chain(controllers);
     all.map(|(endpoint, controller)| {
         let socket = open(&with_port(endpoint, ports), controller, config)?.socket;
-        Ok(Bound {
+        let bound = Bound {
             socket,
             endpoint: endpoint.clone(),
             controller,
-        })
+        };
+        if controller { bound.listen() } else { Ok(bound) }
     })
     .collect()
 }
@@ -50,13 +90,13 @@ pub fn with_port(endpoint: &Endpoint, ports: &Ports) -> Endpoint {
     }
 }
 
-/// Opens the socket of one listener, after checking its SASL configuration.
+/// Opens the socket of one listener, after checking its SASL configuration. It does not listen yet.
 pub fn open(endpoint: &Endpoint, controller: bool, config: &BrokerConfig) -> Result<Bound, NodeError> {
     if endpoint.protocol.uses_sasl() {
         users::check(config, &endpoint.listener).map_err(NodeError::Security)?;
     }
     Ok(Bound {
-        socket: listen("listeners", endpoint, options(config))?,
+        socket: Socket::Refusing(reserve("listeners", endpoint, options(config))?),
         endpoint: endpoint.clone(),
         controller,
     })
@@ -113,16 +153,27 @@ fn addresses(endpoint: &Endpoint) -> io::Result<Vec<SocketAddr>> {
     Ok(found)
 }
 
-/// Opens the first address that this machine has. `key` is the configuration key that names the endpoint.
+/// `key` is the configuration key that names the endpoint.
 pub fn listen(key: &'static str, endpoint: &Endpoint, options: SocketOptions) -> Result<TcpListener, NodeError> {
-    let failed = |error| NodeError::Bind {
+    reserve(key, endpoint, options)?
+        .listen()
+        .map_err(cannot_bind(key, endpoint))
+}
+
+fn cannot_bind(key: &'static str, endpoint: &Endpoint) -> impl Fn(io::Error) -> NodeError {
+    move |error| NodeError::Bind {
         key,
         endpoint: endpoint.clone(),
         error,
-    };
+    }
+}
+
+/// Takes the first address that this machine has.
+fn reserve(key: &'static str, endpoint: &Endpoint, options: SocketOptions) -> Result<ReservedSocket, NodeError> {
+    let failed = &cannot_bind(key, endpoint);
     let mut failure = io::Error::other("the host has no address");
     for address in addresses(endpoint).map_err(failed)? {
-        match system::bind(address, options) {
+        match system::reserve(address, options) {
             Ok(socket) => return Ok(socket),
             Err(error) => {
                 failure = error;

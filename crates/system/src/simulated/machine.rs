@@ -210,6 +210,22 @@ pub fn bind(address: SocketAddr, _: SocketOptions) -> io::Result<TcpListener> {
     TcpListener::bind(address)
 }
 
+pub struct ReservedSocket(SocketAddr);
+
+impl ReservedSocket {
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        Ok(self.0)
+    }
+
+    pub fn listen(self) -> io::Result<TcpListener> {
+        TcpListener::bind(self.0)
+    }
+}
+
+pub fn reserve(address: SocketAddr, _: SocketOptions) -> io::Result<ReservedSocket> {
+    Ok(ReservedSocket(address))
+}
+
 pub fn set_receive_buffer(_: &TcpStream, _bytes: usize) -> std::io::Result<()> {
     Ok(())
 }
