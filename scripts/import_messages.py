@@ -207,7 +207,14 @@ OWN_FIELDS = {
         "  awaited_broker: i32 @2+ = -1",
         "ottla_tier_failure: string? @2+ #10002 = null",
     ],
-    ("DescribeLogDirsResponse", "is_cordoned: bool @5+ = false"): ["ottla_is_stalled: bool @2+ #10000 = false"],
+    ("DescribeLogDirsResponse", "is_cordoned: bool @5+ = false"): [
+        "ottla_is_stalled: bool @2+ #10000 = false",
+        "ottla_saturation: DiskSaturation? @2+ #10001 = null",
+        "  bytes_per_second: i64",
+        "  topic: string",
+        "  percent: i8",
+        "  client_id: string?",
+    ],
     ("DescribeLogDirsResponse", "is_future_key: bool"): [
         "ottla_tier: TierUsage? @2+ #10000 = null",
         "  local_start_offset: i64",

@@ -1,12 +1,18 @@
 """Disks that are slow or small."""
 
+import contextlib
 import ctypes
 import hashlib
 import mmap
+import os
+import subprocess
 from pathlib import Path
 
 from .paths import CACHE, ROOT, cached
 from .process import Process, run
+
+CLONE_NEWNS = 0x20000
+BLKIO = Path("/sys/fs/cgroup/blkio")
 
 
 class SlowDisk(ctypes.Structure):
@@ -16,7 +22,7 @@ class SlowDisk(ctypes.Structure):
         (name, ctypes.c_char * 208 if name == "path" else ctypes.c_int64)
         for name in (
             *("clock_ms", "sync_errno", "sync_delay_ms", "read_delay_ms", "syncs", "reads", "rename_errno"),
-            *("path", "writes_stall", "stalled", "sync_bytes_per_ms"),
+            *("path", "writes_stall", "stalled", "sync_bytes_per_ms", "range_errno"),
         )
     )
 
@@ -49,3 +55,47 @@ class SmallDisk(Process):
     def fill(self):
         """Takes the last free byte."""
         run("dd if=/dev/zero bs=4096 oflag=append conv=notrunc", [f"of={self.path}/filler"], check=False)
+
+
+def keep_mounts_private():
+    """With a mount namespace of its own, this process leaves no mounts behind."""
+    if ctypes.CDLL(None).unshare(CLONE_NEWNS) != 0:
+        raise PermissionError("this needs root")
+    run("mount --make-rprivate /")
+
+
+class LoopDisk(contextlib.ExitStack):
+    """A new ext4 file system at `path`, on a loop device of its own. Call `keep_mounts_private` first."""
+
+    def __init__(self, path, size):
+        super().__init__()
+        self.path = path
+        self.image = path.with_suffix(".img")
+        path.mkdir()
+        run("mkfs.ext4 -q -m 0 -E lazy_itable_init=0,lazy_journal_init=0", self.image, size)
+        self.callback(self.image.unlink)
+        run("mount -o loop", self.image, path)
+        self.callback(run, "umount --lazy", path, check=False)
+
+    def limit(self, bytes_per_second, operations_per_second, dirty_bytes):
+        """Limits this device, and no other, until the block ends. Needs `blkio` of cgroup v1, and Linux 6.2."""
+        number = self.path.stat().st_dev
+        device = f"{os.major(number)}:{os.minor(number)}"
+        rates = {"bps": bytes_per_second, "iops": operations_per_second}
+        files = {
+            BLKIO / f"blkio.throttle.{way}_{unit}_device": rates[unit] for way in ("read", "write") for unit in rates
+        }
+        pages = Path("/sys/class/bdi", device)
+        undo = [f"echo {device} 0 > {file}" for file in files]
+        undo += [
+            f"echo {(pages / name).read_text().strip()} > {pages / name}" for name in ("max_ratio", "strict_limit")
+        ]
+        # This process removes the limits even if ours is killed. Until then, it keeps the device from being used again.
+        script = "; ".join(["cat", *undo])
+        self.enter_context(
+            subprocess.Popen(["sh", "-c", script], stdin=subprocess.PIPE, cwd=self.path, start_new_session=True)
+        )
+        for file, rate in files.items():
+            file.write_text(f"{device} {rate}")
+        (pages / "max_bytes").write_text(str(dirty_bytes))
+        (pages / "strict_limit").write_text("1")

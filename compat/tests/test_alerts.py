@@ -17,6 +17,7 @@ from harness.keystores import KeyStores
 from harness.settings import QUICK_GROUPS, REPLICATED, TWO_DISKS, broker_sessions
 from harness.wire import Connection, encode_request
 from support import tiered
+from support.flood import flood
 from support.prometheus import ALERTS, DASHBOARD, Prometheus, get, minutes_as_seconds, value, values, with_http
 
 pytestmark = pytest.mark.needs("prometheus", "kcat")
@@ -153,6 +154,17 @@ def test_a_disk_stalls(watch, enter):
     assert get(one, "/health").text == f"the log dir {one.data} is stalled\n"
     disk.writes_stall = 0
     wait_until(lambda: get(one, "/health").ok)
+
+
+@pytest.mark.slow
+def test_a_disk_is_saturated(watch):
+    node = Node()
+    disk = SlowDisk.of(node)
+    prometheus = watch(node)
+    node.create_topic("t")
+    disk.sync_bytes_per_ms = 10_000
+    with contextlib.ExitStack() as flooding, prometheus.fires("SaturatedDisk", dir=str(node.data)):
+        flooding.enter_context(flood(node, "t", 1))
 
 
 @pytest.mark.slow

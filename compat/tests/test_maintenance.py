@@ -1,5 +1,6 @@
 """Routine work does not disturb traffic. These tests count system calls; `bench/run maintenance` has the times."""
 
+import os
 import re
 from concurrent.futures import ThreadPoolExecutor
 
@@ -7,7 +8,7 @@ import psutil
 import pytest
 import requests
 
-from harness import Cluster, Node, free_port, wait_for_value, wait_until
+from harness import Cluster, Node, free_port, run, wait_for_value, wait_until
 from harness.batches import encode_batch
 from harness.disks import SlowDisk
 from harness.wire import Connection, encode_request
@@ -59,6 +60,49 @@ def test_a_flush_of_a_new_replica_does_not_stop_other_topics(file, brokers):
     for _ in range(20):
         one.write("other", batch(100))
     assert one.partitions("moved")[0].isr_nodes == [1]
+
+
+def test_a_read_from_the_disk_for_a_new_replica_does_not_stop_other_topics(brokers):
+    one, two = brokers
+    if run("stat -f -c %T", one.data).stdout.strip() == "tmpfs":
+        pytest.skip("the files are always in memory")
+    one.create_topic_on("other", "1:2")
+    one.create_topic_on("moved", "1")
+    one.write("moved", batch(900_000))
+    with open(one.data / "moved-0/00000000000000000000.log", "rb", buffering=0) as file:
+        os.fsync(file.fileno())
+        for advice in os.POSIX_FADV_DONTNEED, os.POSIX_FADV_RANDOM:
+            os.posix_fadvise(file.fileno(), 0, 0, advice)
+        # Only the header is cached.
+        file.read(100_000)
+    one.disk.path, one.disk.read_delay_ms = b"moved-0/00000000000000000000.log", 600_000
+    one.reassign("moved", [1, 2])
+    wait_until(lambda: one.disk.reads)
+    for _ in range(20):
+        one.write("other", batch(100))
+
+
+@pytest.mark.parametrize("slow", [0, 1], ids=["leader", "follower"])
+def test_the_partitions_of_a_request_are_flushed_side_by_side(slow, brokers, enter):
+    one, disk = brokers[0], brokers[slow].disk
+    one.create_topic_on("t", "1:2", 24, "--config flush.messages=1")
+    one.write("t", batch(100), 24)
+    disk.path, disk.sync_delay_ms = b"/t-", 600_000
+    data = [dict(name="t", partition_data=[dict(index=index, records=batch(100)) for index in range(24)])]
+    enter(Connection(one.address)).socket.sendall(encode_request("Produce", 3, acks=-1, topic_data=data))
+    wait_for_value(lambda: disk.syncs, 24)
+
+
+def test_clients_are_refused_while_the_logs_are_loaded(brokers):
+    one, _ = brokers
+    one.create_topic_on("t", "1")
+    one.write("t", batch(100))
+    one.kill()
+    one.disk.path, one.disk.read_delay_ms = b"/t-0/", 600_000
+    one.launch()
+    wait_until(lambda: one.disk.reads)
+    with pytest.raises(ConnectionRefusedError):
+        Connection(one.address)
 
 
 def test_writes_do_not_wait_for_the_throttle_when_a_move_ends():

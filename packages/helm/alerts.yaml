@@ -49,6 +49,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.logDirectory }} on {{ $labels.instance }} completes no writes."
+      - alert: SaturatedDisk
+        expr: ottla_log_dir_saturated == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.dir }} on {{ $labels.instance }} is the limit. ottla doctor says who writes most."
       - alert: FullDisk
         expr: ottla_log_dir_full == 1
         for: 1m

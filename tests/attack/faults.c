@@ -26,6 +26,7 @@ struct faults {
     int64_t writes_stall;  /* while this is set, writes and syncs wait */
     int64_t stalled;       /* number of calls that had to wait; written by this library */
     int64_t sync_bytes_per_ms; /* with sync_delay_ms, a sync also takes time for the new bytes of its file */
+    int64_t range_errno; /* error of sync_file_range */
 };
 
 static volatile struct faults *faults;
@@ -86,12 +87,12 @@ ssize_t write(int file, const void *bytes, size_t size) {
     return syscall(SYS_write, file, bytes, size);
 }
 
-/* By how much a file has grown since its last sync. The holes of a sparse index do not count. */
-static int64_t unsynced_bytes(int file) {
+/* By how much a file has grown since its last sync, up to this position. The holes of a sparse index do not count. */
+static int64_t unsynced_bytes(int file, int64_t end) {
     static int64_t synced[1 << 20];
     struct stat about;
     if (fstat(file, &about)) return 0;
-    int64_t size = about.st_blocks * 512;
+    int64_t size = about.st_blocks * 512 < end ? about.st_blocks * 512 : end;
     int64_t before = __sync_lock_test_and_set(&synced[about.st_ino % (1 << 20)], size);
     return size > before ? size - before : 0;
 }
@@ -101,7 +102,7 @@ static int sync_with(long call, int file) {
     if (faults && (faults->sync_errno || faults->sync_delay_ms) && meant(file)) {
         int error = faults->sync_errno;
         int64_t delay_ms = faults->sync_delay_ms;
-        if (faults->sync_bytes_per_ms) delay_ms += unsynced_bytes(file) / faults->sync_bytes_per_ms;
+        if (faults->sync_bytes_per_ms) delay_ms += unsynced_bytes(file, INT64_MAX) / faults->sync_bytes_per_ms;
         __sync_fetch_and_add(&faults->syncs, 1);
         pause_ms(delay_ms);
         if (error) {
@@ -114,6 +115,14 @@ static int sync_with(long call, int file) {
 
 int fsync(int file) { return sync_with(SYS_fsync, file); }
 int fdatasync(int file) { return sync_with(SYS_fdatasync, file); }
+
+int sync_file_range(int file, off64_t at, off64_t size, unsigned flags) {
+    if (!faults || !(flags & SYNC_FILE_RANGE_WAIT_AFTER) || !meant(file)) return 0;
+    stall(file);
+    if (faults->sync_bytes_per_ms) pause_ms(unsynced_bytes(file, at + size) / faults->sync_bytes_per_ms);
+    errno = faults->range_errno;
+    return errno ? -1 : 0;
+}
 
 ssize_t pread64(int file, void *bytes, size_t size, off64_t at) {
     if (faults && faults->read_delay_ms && meant(file)) {

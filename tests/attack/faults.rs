@@ -27,7 +27,7 @@ const RENAME_ERROR: u64 = 48;
 const PATH: u64 = 56;
 const WRITES_STALL: u64 = 264;
 const STALLED: u64 = 272;
-const SIZE: u64 = 288;
+const SIZE: u64 = 296;
 const IO_ERROR: i64 = 5;
 
 impl Faults {

@@ -22,6 +22,7 @@ use ottla_messages::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest
 use ottla_messages::list_offsets_request::ListOffsetsRequest;
 use ottla_messages::write_share_group_state_request::WriteShareGroupStateRequest;
 use ottla_messages::write_txn_markers_request::WriteTxnMarkersRequest;
+use ottla_system::simulated::device::Device;
 use ottla_system::simulated::hosts::HostId;
 use ottla_system::simulated::{disk, hosts, net, random};
 use std::io;
@@ -642,6 +643,15 @@ impl Faults {
     /// Delays the blocking work of a node for a while. Its other tasks go on, and see what is half done.
     async fn slow_down(&self, node: HostId) {
         let Some(life) = self.cluster.life(node) else { return };
+        if random::once_in(2) {
+            let rate = 2_000 << random::below(5);
+            self.history
+                .note(format_args!("the disk of {node} writes {rate} bytes per second"));
+            *life.device.lock() = Some(Device::new(self.cluster.folder(node), rate));
+            sleep(up_to(15_000)).await;
+            *life.device.lock() = None;
+            return;
+        }
         let slowness_ms = 1 << (2 + random::below(9));
         self.history
             .note(format_args!("the disk of {node} takes up to {slowness_ms} ms"));

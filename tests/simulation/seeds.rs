@@ -50,6 +50,7 @@ const RULES_OF_SCENARIOS: &[(&str, &str)] = &[
     ("FetchDuringSlowWork", "slow-copy"),
     ("FetchDuringSlowWork", "slow-flush-messages"),
     ("FetchDuringSlowWork", "slow-truncation"),
+    ("BoundUnwrittenBytes", "flood"),
     ("ProbeIdleDisks", "idle-disk-dies"),
     ("ReadWhileWriting", "throttled-tool-fills-its-socket"),
     ("DropAbandonedRequests", "deletion-outlasts-a-pause"),

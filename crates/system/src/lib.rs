@@ -54,7 +54,7 @@ pub use heap::{give_back_memory, heap_in_use, held_memory, limit_arenas};
 pub use names::look_up_without_modules;
 pub use node_threads::{NodeThreads, is_killed, login_turns};
 pub use output::{announce, finish, print_error, print_line, print_warning};
-pub use page_cache::read_cached;
+pub use page_cache::{is_cold, load_into_cache, max_dirty_bytes, read_cached, read_now};
 pub use port_reservation::PortReservation;
 pub use portable::portable_io;
 #[cfg(not(simulation))]

@@ -1,14 +1,77 @@
-//! Reads the part of a file that is in the page cache, and reports when a read would have to wait for the disk.
+//! Reads the part of a file that is in the page cache, and reports when a read would have to wait for the disk. Also
+//! finds the limit for unwritten pages.
 
 use std::fs::File;
 use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::Path;
+
+/// How many unwritten bytes Linux allows on the disk of this folder before it writes them by itself. That depends on the
+/// machine, the container and the device. `None` if the system does not tell.
+pub fn max_dirty_bytes(folder: &Path) -> Option<u64> {
+    if super::portable_io() {
+        return None;
+    }
+    let read = |path: &str| std::fs::read_to_string(path).ok();
+    let of_machine = || {
+        let counters = read("/proc/vmstat")?;
+        let mut lines = counters.lines();
+        let pages = lines.find_map(|line| line.strip_prefix("nr_dirty_background_threshold "))?;
+        Some(pages.parse::<u64>().ok()? * rustix::param::page_size() as u64)
+    };
+    let of_device = || {
+        let device = folder.metadata().ok()?.dev() as _;
+        let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+        // This is where writers are paused. By default, the kernel begins to write at half of it.
+        Some(
+            read(&format!("/sys/class/bdi/{major}:{minor}/max_bytes"))?
+                .trim()
+                .parse::<u64>()
+                .ok()?
+                / 2,
+        )
+    };
+    let of_container = super::memory_limit().map(|limit| limit as u64 / 10);
+    [of_machine(), of_device(), of_container].into_iter().flatten().min()
+}
+
+/// Reads bytes that are in the page cache. Returns false if some are not, instead of waiting for a disk.
+pub fn read_now(file: &File, into: &mut [u8], position: u64) -> io::Result<bool> {
+    match read_cached(file, into, position) {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(false),
+        read => Ok(read? == into.len()),
+    }
+}
+
+/// Whether the first or the last of these bytes is known to be only on the disk. Otherwise the rest is most likely
+/// cached, too.
+pub fn is_cold(file: &File, position: u64, length: u32) -> io::Result<bool> {
+    if super::portable_io() || length == 0 {
+        return Ok(false);
+    }
+    let last = position + u64::from(length) - 1;
+    Ok(!read_now(file, &mut [0], position)? || !read_now(file, &mut [0], last)?)
+}
+
+/// Reads bytes into the page cache. This blocks.
+pub fn load_into_cache(file: &File, mut position: u64, length: u32) -> io::Result<()> {
+    let mut scratch = vec![0; 128 * 1024];
+    let end = position + u64::from(length);
+    while position < end {
+        let want = scratch.len().min((end - position) as usize);
+        match file.read_at(&mut scratch[..want], position)? {
+            0 => break,
+            read => position += read as u64,
+        }
+    }
+    Ok(())
+}
 
 /// Like `read_at`, but returns fewer bytes if only the beginning is cached, and `WouldBlock` if nothing is cached or
 /// the system cannot tell.
 #[cfg(target_os = "linux")]
 pub fn read_cached(file: &File, buffer: &mut [u8], position: u64) -> io::Result<usize> {
     use rustix::io::{Errno, ReadWriteFlags};
-    use std::os::unix::fs::FileExt;
     if super::portable_io() {
         return Err(io::ErrorKind::WouldBlock.into());
     }
@@ -73,7 +136,6 @@ fn in_memory(file: &File, position: u64, length: usize) -> usize {
 mod tests {
     use super::*;
     use std::fs;
-    use std::os::unix::fs::FileExt;
     use std::path::PathBuf;
 
     #[test]

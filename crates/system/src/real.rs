@@ -6,6 +6,7 @@ use std::fs::File;
 use std::io;
 use std::io::IoSlice;
 use std::net::SocketAddr;
+use std::ops::Range;
 #[cfg(target_os = "linux")]
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -331,6 +332,48 @@ pub fn sync_data(file: &File) -> io::Result<()> {
 /// Flushes a file or directory to disk.
 pub fn sync_all(file: &File) -> io::Result<()> {
     file.sync_all().inspect_err(|_| forget_cached(file))
+}
+
+/// Lets the disk begin with what `finish_writeback` waits for.
+pub fn start_writeback(file: &File, range: Range<u64>) {
+    // `finish_writeback` meets the same error.
+    let _ = sync_range(file, range, false);
+}
+
+/// Waits until the disk has got a range of a file. Unlike a flush, this commits no journal and empties no cache of the
+/// disk, so it is cheap and makes nothing durable. An error counts as that of a flush: a later one would not report it.
+pub fn finish_writeback(file: &File, range: Range<u64>) -> io::Result<()> {
+    match sync_range(file, range, true) {
+        Err(error) if error.kind() == io::ErrorKind::Unsupported => sync_data(file),
+        written => written.inspect_err(|_| forget_cached(file)),
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn sync_range(file: &File, range: Range<u64>, waits: bool) -> io::Result<()> {
+    use libc::{SYNC_FILE_RANGE_WAIT_AFTER, SYNC_FILE_RANGE_WRITE};
+    use std::os::fd::AsRawFd;
+    if super::portable_io() {
+        return Err(io::ErrorKind::Unsupported.into());
+    }
+    // A page that the range ends in may get more records. Writing it twice would cost an operation.
+    let page = rustix::param::page_size() as u64;
+    let length = (range.end / page * page).saturating_sub(range.start).max(1);
+    let flags = SYNC_FILE_RANGE_WRITE | if waits { SYNC_FILE_RANGE_WAIT_AFTER } else { 0 };
+    // SAFETY: the file is open, and the call accesses no memory of this process.
+    match unsafe { libc::sync_file_range(file.as_raw_fd(), range.start as _, length as _, flags) } {
+        0 => Ok(()),
+        _ => Err(match io::Error::last_os_error() {
+            // The filter of a sandbox refuses the call.
+            error if error.raw_os_error() == Some(libc::EPERM) => io::ErrorKind::Unsupported.into(),
+            error => error,
+        }),
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn sync_range(_file: &File, _range: Range<u64>, _waits: bool) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 /// Linux keeps pages that it could not write, and counts them as written. The next start would find intact records in

@@ -101,6 +101,8 @@ pub enum Rule {
     FlushBeforeConfirming,
     /// A fetcher goes on with its other partitions while one of them waits for the disk.
     FetchDuringSlowWork,
+    /// Producers that outrun a disk are held back, so that flushes of the metadata log do not wait behind their records.
+    BoundUnwrittenBytes,
     /// A request that a node has given up is not sent any more, because it could arrive after later ones.
     DiscardUnsent,
     /// The tools' producer looks for a response that throttles it before it gives up a blocked write.

@@ -19,6 +19,7 @@ mod outage;
 mod outdated_configs;
 mod partitions;
 mod repairs;
+mod saturated_disks;
 mod slow_readers;
 mod slow_work;
 mod tier;
@@ -125,6 +126,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         coordinators::ALL,
         controllers::ALL,
         repairs::ALL,
+        saturated_disks::ALL,
         slow_readers::ALL,
         slow_work::ALL,
         tier::ALL,

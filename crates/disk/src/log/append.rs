@@ -353,7 +353,7 @@ impl Log {
             }
         }
         self.publish_unstable(writer);
-        self.publish(batches(written));
+        self.publish(batches(written), now);
         Ok(&records[written.len()..])
     }
 
@@ -478,12 +478,12 @@ impl Log {
             // transaction.
             self.publish_unstable(writer);
         }
-        self.publish([*batch]);
+        self.publish([*batch], now);
         Ok(())
     }
 
     /// Advances the log end offset past batches that were written.
-    fn publish<'a>(&self, written: impl IntoIterator<Item = Batch<'a>>) {
+    fn publish<'a>(&self, written: impl IntoIterator<Item = Batch<'a>>, now: Timestamp) {
         let mut tail = self.tail();
         let size = tail.size;
         for batch in written {
@@ -494,7 +494,7 @@ impl Log {
             );
         }
         let (bytes, end) = (tail.size - size, tail.end_offset);
-        drop(tail);
+        self.report_unwritten(tail, bytes, now);
         self.count_written(bytes);
         if let Some(own) = &self.extent {
             own.grow(bytes, end);

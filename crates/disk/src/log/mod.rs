@@ -46,6 +46,7 @@ pub use dirs::dir_move::{Copied, Move};
 pub use dirs::loader::{Catalogue, LoadReport, OfflineLog};
 pub use dirs::maintenance::FailedDir;
 pub use dirs::space::{Space, SpaceUse};
+pub use dirs::writeback::{Hold, Next, Saturation, Writeback, Writer};
 pub use dirs::{Choice, DirInfo, LogDirs};
 pub use integrity::damage::Verified;
 pub use integrity::gaps::Missed;

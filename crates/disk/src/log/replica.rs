@@ -8,6 +8,7 @@ use crate::log::dirs::activity::Activity;
 use crate::log::dirs::dir::Dir;
 use crate::log::dirs::schedule::{NEVER, ScheduleRow};
 use crate::log::dirs::space::Space;
+use crate::log::dirs::writeback::Writeback;
 use crate::log::epochs::Epochs;
 use crate::log::integrity::extents::OwnExtent;
 use crate::log::integrity::manifest::{IntegritySummary, Manifest};
@@ -61,6 +62,7 @@ pub struct CheckpointDir {
     /// Notified when the log has failed.
     pub failure: Arc<Notify>,
     pub activity: Arc<Activity>,
+    pub writeback: Arc<Writeback>,
 }
 
 impl LogLocation {

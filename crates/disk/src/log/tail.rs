@@ -1,5 +1,6 @@
 //! The visible end of a log: up to where readers may read, and the positions of the latest batches.
 
+use crate::log::dirs::writeback::Unreported;
 use crate::storage::segment::Segment;
 use ottla_types::Offset;
 use std::collections::VecDeque;
@@ -16,6 +17,7 @@ pub struct Tail {
     /// Number of bytes of the active segment that may be read.
     pub size: u64,
     recent: VecDeque<RecentBatch>,
+    pub unreported: Unreported,
 }
 
 /// A batch in the active segment.
@@ -41,6 +43,7 @@ impl Tail {
             segment,
             size,
             recent: VecDeque::new(),
+            unreported: Unreported::default(),
         }
     }
 

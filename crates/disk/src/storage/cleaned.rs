@@ -25,6 +25,7 @@ use std::time::SystemTime;
 
 /// Maximum size of the `.log` file, as in Kafka, because the offset index stores positions in 32 bits.
 const MAX_BYTES: u64 = i32::MAX as u64;
+const WRITEBACK_BYTES: u64 = 2 << 20;
 
 /// A compacted segment that is being written.
 pub struct CleanedSegment {
@@ -36,6 +37,8 @@ pub struct CleanedSegment {
     buffer: Vec<u8>,
     room: usize,
     size: u64,
+    /// The disk has got the bytes below this position.
+    written_back: u64,
     builder: IndexBuilder,
     aborted: Vec<AbortedTxn>,
     /// Suffixes of the files that exist, in the order in which they are renamed.
@@ -58,6 +61,7 @@ impl CleanedSegment {
             buffer: Vec::new(),
             room,
             size: 0,
+            written_back: 0,
             builder: IndexBuilder::new(base_offset, index_interval_bytes),
             aborted: Vec::new(),
             kinds: vec![folder::LOG],
@@ -100,6 +104,7 @@ impl CleanedSegment {
         if !self.has_room_for(header, MAX_BYTES) {
             return Err(io::Error::other("the cleaned segment would be too large for its index"));
         }
+        self.write_back()?;
         self.builder.add(self.size, header);
         self.size += bytes as u64;
         self.next_offset = header.next_offset();
@@ -118,6 +123,16 @@ impl CleanedSegment {
 
     pub fn push_aborted(&mut self, txn: AbortedTxn) {
         self.aborted.push(txn);
+    }
+
+    /// Keeps pace with the disk. Otherwise all other flushes would wait behind that of the whole segment.
+    fn write_back(&mut self) -> io::Result<()> {
+        let in_file = self.size - self.buffer.len() as u64;
+        if in_file - self.written_back >= WRITEBACK_BYTES {
+            system::finish_writeback(&self.log, self.written_back..in_file)?;
+            self.written_back = in_file;
+        }
+        Ok(())
     }
 
     fn write_out(&mut self) -> io::Result<()> {

@@ -4,6 +4,7 @@
 //! copying. One thread appends. Readers share the file and see only what the log has published.
 
 mod append;
+mod writeback;
 
 use crate::storage::entry_file::Aside;
 use crate::storage::file_pool::{FilePool, PooledFile};
@@ -52,6 +53,7 @@ pub struct Segment {
     /// Bytes of complete batches. The file may be longer, because of preallocation or a write that is under way.
     size: AtomicU64,
     state: Mutex<WriterState>,
+    written: Mutex<writeback::Written>,
     damage: RwLock<Vec<Damage>>,
     cuts: Truncations,
     /// Whether the files were renamed to `.deleted`.
@@ -140,6 +142,7 @@ impl Segment {
                 first_timestamp: None,
                 dirty: false,
             }),
+            written: Mutex::default(),
             damage: RwLock::default(),
             cuts: Truncations::default(),
             aside: Aside::default(),
@@ -604,7 +607,9 @@ impl Segment {
     /// Flushes the batches to disk. The indexes need no flush, because recovery rebuilds them.
     pub fn flush(&self) -> io::Result<()> {
         crash_point::reached();
-        system::sync_data(&*self.file()?).map_err(limits::final_if_full)
+        let size = self.size();
+        let flushed = system::sync_data(&*self.file()?).and_then(|()| self.note_flush(size));
+        flushed.map_err(limits::final_if_full)
     }
 
     pub fn flush_indexes(&self) -> io::Result<()> {

@@ -3,8 +3,8 @@
 //! The response covers only this broker. A log that is being moved appears twice: in its current log dir, and as a
 //! future replica in the new one.
 //!
-//! With a tagged field, Ottla's own tools also ask for all unhealthy replicas and for the tiered partitions that this
-//! broker leads, whichever partitions they name.
+//! With a tagged field, Ottla's own tools also ask for all unhealthy replicas, for saturated disks, and for the tiered
+//! partitions that this broker leads, whichever partitions they name.
 
 use crate::replication::replica_manager::{DirInfo, ReplicaManager};
 use crate::services::{Metadata, Partitions};
@@ -16,7 +16,7 @@ use ottla_messages::Failing;
 use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
 use ottla_messages::describe_log_dirs_response::{
     ClientTraffic, DescribeLogDirsPartition, DescribeLogDirsResponse, DescribeLogDirsResult, DescribeLogDirsTopic,
-    TierUsage,
+    DiskSaturation, TierUsage,
 };
 use ottla_system::spawn_blocking;
 use ottla_types::{ErrorCode, topics};
@@ -84,11 +84,11 @@ fn describe(
     partitions: &Partitions,
     dir: &DirInfo,
     wanted: Option<&HashSet<(&str, i32)>>,
-    includes_tiered: bool,
+    is_for_ottla: bool,
 ) -> DescribeLogDirsResult {
     let mut topics: BTreeMap<CompactString, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for replica in &dir.replicas {
-        let tier = (includes_tiered && !replica.is_future)
+        let tier = (is_for_ottla && !replica.is_future)
             .then(|| tier_usage(partitions, &replica.topic, replica.partition))
             .flatten();
         if tier.is_none() && wanted.is_some_and(|wanted| !wanted.contains(&(&*replica.topic, replica.partition))) {
@@ -127,6 +127,14 @@ fn describe(
         usable_bytes: bytes(dir.usable_bytes),
         is_cordoned: dir.cordoned && cordons(metadata),
         ottla_is_stalled: dir.stalled,
+        ottla_saturation: dir.saturation.as_ref().filter(|_| is_for_ottla).map(|saturation| {
+            Box::new(DiskSaturation {
+                bytes_per_second: saturation.bytes_per_second as i64,
+                topic: (*saturation.topic).into(),
+                percent: saturation.percent as i8,
+                client_id: saturation.client_id.as_deref().map(Into::into),
+            })
+        }),
     }
 }
 

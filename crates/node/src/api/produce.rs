@@ -7,15 +7,17 @@
 //!
 //! 1. Check the request as a whole, and verify its transaction if it has one.
 //! 2. Append each batch, or note its error. A batch that takes long to validate is put aside and appended last.
-//! 3. Flush the logs for which `flush.messages` demands it.
+//! 3. Flush the logs for which `flush.messages` demands it. If a disk is saturated, wait for this producer's turn.
 //! 4. With `acks=all`, wait until the high watermarks have passed the batches, for at most `timeout_ms`.
 //!
 //! With `acks=1` the response is sent after step 3, and with `acks=0` there is none. An error in step 4 does not take
 //! the batch out of the log, so the producer cannot tell whether it will be committed.
 
+mod disk_waits;
 mod restore;
 mod transactional;
 
+use crate::api::produce::disk_waits::DiskWaits;
 use crate::api::produce::transactional::{Proofs, Transactional};
 use crate::api_common::leaders::Leaders;
 use crate::replication::in_sync::Uncommitted;
@@ -85,7 +87,7 @@ pub async fn handle(
         proofs,
         began: None,
         to_append: Vec::new(),
-        to_flush: Vec::new(),
+        disk_waits: DiskWaits::default(),
         to_commit: Vec::new(),
         holds_connection: false,
         named_records: 0,
@@ -103,11 +105,12 @@ pub async fn handle(
             *answer = appender.answer(answer.index, appended);
         }
     }
-    let (to_flush, to_commit, holds_connection) = (appender.to_flush, appender.to_commit, appender.holds_connection);
+    let (disk_waits, to_commit, holds_connection) =
+        (appender.disk_waits, appender.to_commit, appender.holds_connection);
     // The records are released before any waiting, so that their receive buffer can be used again.
     drop(request.topic_data);
-    if !to_flush.is_empty() {
-        Box::pin(flush(partitions, to_flush, &mut response)).await;
+    if !disk_waits.is_empty() {
+        Box::pin(disk_waits.wait(partitions, &mut response)).await;
     }
     if request.acks == 0 {
         // Without a response the client would not learn of a throttle time, so the request quota does not count this
@@ -241,21 +244,6 @@ fn answer_at(
     response.responses.get_mut(topic)?.partition_responses.get_mut(index)
 }
 
-/// Flushes the logs of these batches before they are acknowledged, as `flush.messages` requires.
-async fn flush(partitions: &Partitions, to_flush: Vec<ToFlush>, response: &mut ProduceResponse) {
-    let now = partitions.clock.now();
-    for ToFlush { partition, place } in to_flush {
-        let result = match partition.flush_together(now).await {
-            // With `acks=1`, nothing else would tell the client that the new leader may lack its batch.
-            Ok(()) if !partition.role().leads => Err(ErrorCode::NotLeaderOrFollower),
-            flushed => flushed,
-        };
-        if let (Some(answer), Err(code)) = (answer_at(response, place), result) {
-            *answer = encode(answer.index, Err(code.into()));
-        }
-    }
-}
-
 /// Waits until all in-sync replicas have these batches, and adds errors to the response. The batches are in the log
 /// already, so the order of waiting does not matter.
 async fn wait_for_followers(peer: &Peer, to_commit: Vec<ToCommit>, deadline: Instant, response: &mut ProduceResponse) {
@@ -304,12 +292,6 @@ struct ToCommit {
     place: PositionInRequest,
 }
 
-/// A partition whose log must be flushed before the response is sent.
-struct ToFlush {
-    partition: Arc<Partition>,
-    place: PositionInRequest,
-}
-
 /// Finds a topic by its id or, before v13, by its name.
 fn find_topic<'a>(image: &'a Image, topic: &TopicProduceData) -> Option<&'a Arc<Topic>> {
     match topic.topic_id {
@@ -338,7 +320,7 @@ struct Appender<'a> {
     began: Option<Timestamp>,
     /// Batches whose validation takes long. They are appended after all others.
     to_append: Vec<ToAppend>,
-    to_flush: Vec<ToFlush>,
+    disk_waits: DiskWaits,
     to_commit: Vec<ToCommit>,
     /// Whether the connection handles its next request only after the response to this one, as in Kafka. Batches with
     /// sequence numbers need that in three cases:
@@ -504,6 +486,7 @@ impl Appender<'_> {
             partition.traffic.bytes_in.add(records.len() as u64);
             let messages = appended.last_offset - appended.first_offset + 1;
             partition.traffic.messages_in.add(messages.max(0) as u64);
+            self.disk_waits.note_append(self.cx, partition, records.len());
         }
         if let (ALL, Some(uncommitted)) = (self.acks, uncommitted) {
             let partition = partition.clone();
@@ -517,8 +500,7 @@ impl Appender<'_> {
             });
         }
         if appended.flush_due {
-            let partition = partition.clone();
-            self.to_flush.push(ToFlush { partition, place });
+            self.disk_waits.flushes.push((partition.clone(), place));
         }
         Ok(appended)
     }

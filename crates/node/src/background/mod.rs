@@ -1,8 +1,8 @@
 //! Background tasks of a broker: registration, heartbeats, and maintenance of its logs.
 //!
 //! Each file except `throttle` is one task. `lifecycle` is the place to begin. `isr`, `dir_assignments` and `failures` report
-//! to the controller. `log_maintenance`, `log_flusher`, `log_cleaner`, `disk_probe`, `disk_space`, `scrubber` and
-//! `repair` work on the logs. `broker/background_tasks.rs` starts all of them except `lifecycle`.
+//! to the controller. `log_maintenance`, `log_flusher`, `log_cleaner`, `disk_probe`, `disk_space`, `writeback`,
+//! `scrubber` and `repair` work on the logs. `broker/background_tasks.rs` starts all of them except `lifecycle`.
 
 pub mod dir_assignments;
 pub mod disk_probe;
@@ -18,3 +18,4 @@ pub mod memory;
 pub mod repair;
 pub mod scrubber;
 mod throttle;
+pub mod writeback;

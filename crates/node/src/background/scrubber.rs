@@ -7,6 +7,7 @@
 use crate::quorum::observer::Published;
 use crate::replication::replica_manager::ReplicaManager;
 use ottla_config::BrokerConfig;
+use ottla_disk::log::Dir;
 use ottla_system::{Instant, spawn_blocking};
 use ottla_types::clock::milliseconds;
 use ottla_types::rules::{Rule, is_switched_on};
@@ -19,6 +20,8 @@ use tokio::time::sleep;
 
 /// A read counts as at least this large, because many small logs keep a disk busy, too.
 const MIN_READ: usize = 64 << 10;
+/// While a disk of this broker is saturated, the pauses are this many times as long.
+const SLOWDOWN: u32 = 16;
 /// Pause after a turn in which all logs had to wait.
 const IDLE_PAUSE: Duration = Duration::from_secs(5);
 
@@ -106,7 +109,9 @@ async fn verify_all(
                 log.bytes -= counted;
                 progress.lock().remaining_bytes -= counted;
                 let seconds = bytes.max(MIN_READ) as f64 / bytes_per_second as f64;
-                sleep(Duration::from_secs_f64(seconds)).await;
+                let is_saturated = |dir: &Arc<Dir>| dir.writeback.saturation().is_some();
+                let is_busy = replica_manager.dirs.dirs().iter().any(is_saturated);
+                sleep(Duration::from_secs_f64(seconds) * if is_busy { SLOWDOWN } else { 1 }).await;
             }
         }
         logs.retain(|log| !log.offsets.is_empty());

@@ -3,7 +3,7 @@
 use crate::background::lifecycle::Lifecycle;
 use crate::background::{
     dir_assignments, disk_probe, disk_space, failures, isr, log_cleaner, log_flusher, log_maintenance, log_offers,
-    memory, repair, scrubber,
+    memory, repair, scrubber, writeback,
 };
 use crate::broker::absolute;
 use crate::broker::stalled_disks::StallMonitor;
@@ -130,6 +130,8 @@ fn while_serving(services: &Arc<Services>, fetchers: &Arc<Fetchers>, lifecycle: 
         let clock = services.process.clock.clone();
         let timer = log_flusher::by_time(replica_manager.clone(), dir.clone(), config, clock);
         tasks.spawn(critical_task::watch("flushing logs by time", timer));
+        let writing = writeback::run(replica_manager.clone(), dir.clone());
+        tasks.spawn(critical_task::watch("writing back the page cache", writing));
         let monitor = StallMonitor {
             dir: dir.clone(),
             services: services.clone(),

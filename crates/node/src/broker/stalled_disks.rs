@@ -81,6 +81,7 @@ impl StallMonitor {
 
     fn suspend(&self) -> Vec<Suspended> {
         self.dir.activity.begin_stall();
+        self.dir.writeback.release_all();
         let manager = &self.services.partitions.replica_manager;
         let image = self.services.metadata.image();
         let suspend = |partition: Arc<Partition>| {

@@ -9,6 +9,7 @@
 use crate::replication::fetch_tags::Question;
 use crate::replication::follower::flush::Unconfirmed;
 use crate::replication::follower::{Diverging, Fetched, FollowerProgress};
+use crate::replication::partition::Writer;
 use ottla_messages::fetch_response::PartitionData;
 use ottla_messages::writer::Records;
 use ottla_types::clock::Uptime;
@@ -28,6 +29,9 @@ const MAX_ADDED: usize = 250;
 /// the session only with the next request.
 const MIN_JOB_WAIT_MS: i64 = 1;
 const MAX_JOB_WAIT_MS: i64 = 50;
+
+/// For this long after an append to a saturated disk, partitions catch up one after the other.
+const ONE_AT_A_TIME_MS: i64 = 3_000;
 
 /// Numbers the jobs of a fetcher.
 pub type JobId = u64;
@@ -137,6 +141,11 @@ impl FollowedPartition {
         self.is_in_isr || self.has_caught_up || self.has_committed()
     }
 
+    /// How many committed records it lacks, if that is known and it is not awaited.
+    fn lag(&self) -> Option<Offset> {
+        Some(self.committed? - self.progress?.end).filter(|_| !self.is_awaited())
+    }
+
     fn has_committed(&self) -> bool {
         let has = self.progress.map(|progress| progress.end);
         self.committed.is_some() && has >= self.committed
@@ -159,8 +168,10 @@ pub struct Followed {
     touched: BTreeSet<Key>,
     /// Partitions that may not be awaited.
     behind: BTreeSet<Key>,
-    /// Throttled partitions that are not fetched at the moment.
+    /// Partitions that are behind, and not fetched at the moment.
     held_back: BTreeSet<Key>,
+    /// See `ONE_AT_A_TIME_MS`.
+    one_at_a_time_until: Option<Uptime>,
     /// Counts the responses that brought records.
     responses_with_records: u64,
     /// Partitions that are not fetched until their job has ended.
@@ -265,23 +276,40 @@ impl Followed {
         lookup
             .into_iter()
             .chain((!self.jobs.is_empty()).then_some(now + job_wait))
+            .chain(self.one_at_a_time_until.filter(|until| *until > now))
             .min()
+    }
+
+    /// Notes that a partition has appended to a saturated disk, and returns how that counts there.
+    pub fn note_saturation(&mut self, key: &Key, now: Uptime) -> Writer<'static> {
+        if self.is_awaited(key) {
+            return Writer::Follower;
+        }
+        self.one_at_a_time_until = Some(now + ONE_AT_A_TIME_MS);
+        Writer::CatchUp
     }
 
     /// Stops fetching partitions that are `throttled`, unless they are awaited, until the next call. Returns whether
     /// there are any.
-    pub fn hold_back(&mut self, throttled: impl Fn(&Key) -> bool) -> bool {
-        let lags = |key: &Key| self.partitions.get(key).is_some_and(|one| !one.is_awaited());
-        let held_back = self.behind.iter().copied().filter(|key| throttled(key) && lags(key));
-        let held_back: BTreeSet<Key> = held_back.collect();
+    ///
+    /// On a saturated disk, only the partition goes on that is closest to its end. If all shared the disk, none might gain
+    /// on its leader. Each that joins the ISR makes producers with `acks=all` wait for this disk, which leaves room for the next.
+    pub fn hold_back(&mut self, throttled: Option<impl Fn(&Key) -> bool>, now: Uptime) -> bool {
+        let mut held_back = BTreeSet::new();
+        if let Some(throttled) = throttled {
+            let lags = |key: &Key| self.partitions.get(key).is_some_and(|one| !one.is_awaited());
+            held_back.extend(self.behind.iter().filter(|key| throttled(key) && lags(key)));
+        }
+        let is_throttled = !held_back.is_empty();
+        if self.one_at_a_time_until.is_some_and(|until| until > now) {
+            let free = self.behind.difference(&held_back);
+            let lags = Vec::from_iter(free.filter_map(|key| Some((self.partitions.get(key)?.lag()?, *key))));
+            let closest = lags.iter().min();
+            held_back.extend(lags.iter().filter(|lag| Some(*lag) != closest).map(|(_, key)| key));
+        }
         self.touched.extend(held_back.symmetric_difference(&self.held_back));
         self.held_back = held_back;
-        !self.held_back.is_empty()
-    }
-
-    /// Fetches throttled partitions again.
-    pub fn hold_back_none(&mut self) {
-        self.touched.extend(std::mem::take(&mut self.held_back));
+        is_throttled
     }
 
     /// All partitions to fetch. Those that have waited longest for records come first. The leader fills its response in
@@ -417,6 +445,7 @@ mod tests {
     const OTHER: Key = (Uuid::ONE, 1);
     const EPOCH: LeaderEpoch = 4;
     const MAX_BACKOFF_MS: i64 = 1_000;
+    const UNTHROTTLED: Option<fn(&Key) -> bool> = None;
 
     fn at(end: Offset) -> FollowerProgress {
         FollowerProgress {
@@ -450,6 +479,28 @@ mod tests {
 
     fn keys(followed: &mut Followed) -> Vec<Key> {
         followed.all().into_iter().map(|(key, _)| key).collect()
+    }
+
+    #[test]
+    fn on_a_saturated_disk_the_partition_that_lacks_least_catches_up_first() {
+        let mut followed = followed();
+        for (key, high_watermark) in [(KEY, 90), (OTHER, 50)] {
+            let answer = PartitionData {
+                high_watermark,
+                ..PartitionData::default()
+            };
+            followed.read(&key, &asked(10), answer);
+        }
+        let fetched_at = |followed: &mut Followed, now| {
+            followed.hold_back(UNTHROTTLED, Uptime(now));
+            BTreeSet::from_iter(keys(followed))
+        };
+        assert_eq!(followed.note_saturation(&KEY, Uptime(0)), Writer::CatchUp);
+        assert_eq!(fetched_at(&mut followed, 1), [OTHER].into());
+        assert_eq!(fetched_at(&mut followed, ONE_AT_A_TIME_MS), [KEY, OTHER].into());
+        followed.done(&OTHER, EPOCH, at(50));
+        assert_eq!(followed.note_saturation(&OTHER, Uptime(0)), Writer::Follower);
+        assert_eq!(fetched_at(&mut followed, 2), [KEY, OTHER].into());
     }
 
     #[test]
@@ -672,19 +723,19 @@ mod tests {
             ..PartitionData::default()
         };
         followed.changes();
-        assert!(followed.hold_back(|key| *key == KEY));
+        assert!(followed.hold_back(Some(|key: &Key| *key == KEY), Uptime(0)));
         assert_eq!(followed.changes(), [(KEY, None)]);
         assert_eq!(keys(&mut followed), [OTHER]);
-        followed.hold_back_none();
+        followed.hold_back(UNTHROTTLED, Uptime(0));
         assert_eq!(followed.changes(), [(KEY, Some(asked(10)))]);
         followed.read(&KEY, &asked(10), answer(11));
-        assert!(followed.hold_back(|_| true));
+        assert!(followed.hold_back(Some(|_: &Key| true), Uptime(0)));
         assert_eq!(keys(&mut followed), [], "nobody knows of the other one yet");
-        followed.hold_back_none();
+        followed.hold_back(UNTHROTTLED, Uptime(0));
         followed.read(&KEY, &asked(10), answer(10));
-        assert!(followed.hold_back(|_| true));
+        assert!(followed.hold_back(Some(|_: &Key| true), Uptime(0)));
         assert_eq!(keys(&mut followed), [KEY]);
-        assert!(!followed.hold_back(|key| *key == KEY));
+        assert!(!followed.hold_back(Some(|key: &Key| *key == KEY), Uptime(0)));
         assert_eq!(keys(&mut followed), [KEY, OTHER]);
     }
 
@@ -700,10 +751,13 @@ mod tests {
             followed.read(&KEY, &asked(10), answer);
             followed.done(&KEY, EPOCH, at(10));
         }
-        assert!(!followed.hold_back(|_| true));
+        assert!(!followed.hold_back(Some(|_: &Key| true), Uptime(0)));
         followed.follow(KEY, EPOCH, true);
         followed.follow(KEY, EPOCH, false);
-        assert!(followed.hold_back(|_| true), "it has left the ISR");
+        assert!(
+            followed.hold_back(Some(|_: &Key| true), Uptime(0)),
+            "it has left the ISR"
+        );
     }
 
     #[test]

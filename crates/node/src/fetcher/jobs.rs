@@ -1,12 +1,12 @@
 //! Carries out the steps of a fetcher, which never waits for slow work of one partition.
 //!
 //! A quick step runs at once. Any other becomes a job (`replication/slow_work.rs`). Its partition is left out of the
-//! requests until the job has ended, and all others go on.
+//! requests until the job has ended, and all others go on. The wait for a turn on a saturated disk is a job, too.
 
 use crate::fetcher::followed::{JobId, Key, RequestedPartition, Step};
 use crate::fetcher::{Assignment, FetcherContext};
 use crate::replication::follower::FollowerProgress;
-use crate::replication::partition::Partition;
+use crate::replication::partition::{Hold, Partition};
 use crate::replication::slow_work::Queue;
 use bytes::Bytes;
 use ottla_records::validate::Rejection;
@@ -90,15 +90,19 @@ impl Jobs {
             if (is_idle || matches!(step, Step::LookUp)) && planned.plan.is_new_on(logs.around.node_id) {
                 return logs.settle(&ticket, Ok(FollowerProgress::EMPTY));
             }
-            return self.spawn(ticket, step, Queue::Creation);
+            return self.spawn(ticket, step, Queue::Creation, None);
         }
         let now = logs.around.clock.now();
-        match logs.with_partition(&key, |partition| step.try_quickly(partition, &asked, now)) {
-            Ok(Some(unconfirmed)) => match unconfirmed.without_flush() {
+        let try_quickly = |partition: &Partition| {
+            let done = step.try_quickly(partition, &asked, now)?;
+            Ok(done.map(|unconfirmed| (unconfirmed, logs.hold(&key, partition, &step))))
+        };
+        match logs.with_partition(&key, try_quickly) {
+            Ok(Some((unconfirmed, hold))) => match unconfirmed.without_flush().filter(|_| hold.is_none()) {
                 Some(progress) => logs.settle(&ticket, Ok(progress)),
-                None => self.spawn(ticket, Step::Flush(unconfirmed), Queue::Awaited),
+                None => self.spawn(ticket, Step::Flush(unconfirmed), Queue::Awaited, hold),
             },
-            Ok(None) => self.spawn(ticket, step, Queue::Awaited),
+            Ok(None) => self.spawn(ticket, step, Queue::Awaited, None),
             Err(rejection) => logs.settle(&ticket, Err(rejection)),
         }
     }
@@ -121,8 +125,8 @@ impl Jobs {
         while self.tasks.try_join_next().is_some() {}
     }
 
-    /// `queue` is used if commits may wait for this replica.
-    fn spawn(&mut self, mut ticket: Ticket, mut step: Step, queue: Queue) {
+    /// `queue` is used if commits may wait for this replica. `hold` is from an append that came before this step.
+    fn spawn(&mut self, mut ticket: Ticket, mut step: Step, queue: Queue, hold: Option<Hold>) {
         let logs = self.logs.clone();
         let mut followed = logs.post.followed.lock();
         let queue = if followed.is_awaited(&ticket.key) {
@@ -137,7 +141,7 @@ impl Jobs {
         }
         let memory = logs.around.job_memory[queue as usize].clone();
         let kept = keep_records(&mut step, &memory);
-        let is_new = self.new_jobs.subscribe();
+        let mut is_new = Some(self.new_jobs.subscribe());
         self.tasks.spawn(async move {
             let of_job = logs.clone();
             let job = move || of_job.run_job(&ticket, &step);
@@ -146,15 +150,25 @@ impl Jobs {
                 // Asking again is of no use until there is room.
                 drop(memory.acquire_many(size).await);
             }
-            logs.settle(&ticket, done.unwrap_or_else(|| Err(panicked())));
+            drop(kept);
+            let (done, own_hold) = match done.unwrap_or_else(|| Err(panicked())) {
+                Ok((progress, hold)) => (Ok(progress), hold),
+                Err(rejection) => (Err(rejection), None),
+            };
+            if let Some(hold) = hold.or(own_hold) {
+                // This job is not one of the quick ones.
+                drop(is_new.take());
+                hold.wait().await;
+            }
+            logs.settle(&ticket, done);
             logs.post.changed.notify_one();
-            drop((kept, is_new));
+            drop(is_new);
         });
     }
 }
 
 impl FollowedLogs {
-    fn run_job(&self, ticket: &Ticket, step: &Step) -> Result<FollowerProgress, Rejection> {
+    fn run_job(&self, ticket: &Ticket, step: &Step) -> Result<(FollowerProgress, Option<Hold>), Rejection> {
         self.with_partition(&ticket.key, |partition| {
             // The job may have waited for long. Any later step of the fetcher needs the claim that this one holds now.
             if !ticket
@@ -163,8 +177,21 @@ impl FollowedLogs {
             {
                 return Err(superseded());
             }
-            step.run(partition, &ticket.asked, self.around.clock.now())
+            let progress = step.run(partition, &ticket.asked, self.around.clock.now())?;
+            Ok((progress, self.hold(&ticket.key, partition, step)))
         })
+    }
+
+    /// What a partition has to wait for after this step, if its disk is saturated.
+    fn hold(&self, key: &Key, partition: &Partition, step: &Step) -> Option<Hold> {
+        let Step::Append(fetched) = step else { return None };
+        let writer = || {
+            self.post
+                .followed
+                .lock()
+                .note_saturation(key, self.around.clock.uptime())
+        };
+        partition.hold(fetched.records.len(), writer)
     }
 
     /// Runs `act` on a partition, whose log is created if it is only planned. A panic counts as an error of this

@@ -106,9 +106,8 @@ impl Fetcher {
         let free_at = throttle.free_at(now);
         let mut followed = self.post.followed.lock();
         let mut until = followed.until(now);
-        if free_at == now {
-            followed.hold_back_none();
-        } else if followed.hold_back(|(topic_id, index)| throttle.concerns(*topic_id, *index)) {
+        let throttled = |(topic_id, index): &Key| throttle.concerns(*topic_id, *index);
+        if followed.hold_back((free_at != now).then_some(throttled), now) {
             until = Some(until.map_or(free_at, |until| until.min(free_at)));
         }
         // With a new session the leader sends everything again.

@@ -29,6 +29,7 @@ pub fn write(services: &Services, exposition: &mut Exposition) {
     let about = "Replicas whose log or log dir has failed.";
     exposition.single("kafka_server_replicamanager_offlinereplicacount", Gauge, about, offline);
     write_each(dirs, exposition);
+    write_top_writers(dirs, exposition);
     write_flushes(dirs, exposition);
     write_cleaner(services, exposition);
 }
@@ -51,12 +52,34 @@ fn write_each(dirs: &[Arc<Dir>], exposition: &mut Exposition) {
     each("ottla_log_dir_stalled", "logDirectory", about, |dir| {
         dir.activity.is_stalled().into()
     });
+    let about = "1 while the disk is the limit, and those who write most are held back.";
+    each("ottla_log_dir_saturated", "dir", about, |dir| {
+        dir.writeback.saturation().is_some().into()
+    });
+    let about = "Bytes that wait to be written to the disk, except those of quiet partitions.";
+    each("ottla_log_dir_unwritten_bytes", "dir", about, |dir| {
+        dir.writeback.unwritten_bytes() as i64
+    });
     let about = "1 while the free space is down to the reserve.";
     each("ottla_log_dir_full", "dir", about, |dir| dir.space.is_low().into());
     let about = "Free space, including the reserve; 0 if the log dir is offline.";
     each("ottla_log_dir_free_bytes", "dir", about, |dir| dir.space.free().max(0));
     let about = "Space that producers cannot use.";
     each("ottla_log_dir_reserved_bytes", "dir", about, |dir| dir.space.reserve());
+}
+
+fn write_top_writers(dirs: &[Arc<Dir>], exposition: &mut Exposition) {
+    let about = "For a saturated disk: the share of the topic that gets most bytes, with its busiest producer.";
+    let mut family = exposition.family("ottla_log_dir_top_writer_percent", Gauge, about);
+    for dir in dirs {
+        if let Some(top) = dir.writeback.saturation() {
+            let (path, client_id) = (dir.path().display(), top.client_id.unwrap_or_default());
+            family.is(
+                &[("dir", &path), ("topic", &top.topic), ("client_id", &client_id)],
+                top.percent,
+            );
+        }
+    }
 }
 
 fn write_flushes(dirs: &[Arc<Dir>], exposition: &mut Exposition) {

@@ -12,9 +12,8 @@ use bytes::{Buf, Bytes, BytesMut};
 use ottla_messages::file_range::FileRange;
 use ottla_messages::writer::Part;
 use ottla_system as system;
-use ottla_system::{Instant, TcpStream, portable_io, read_cached, spawn_blocking};
+use ottla_system::{Instant, TcpStream, is_cold, load_into_cache, read_now, spawn_blocking};
 use ottla_tls::Stream;
-use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::sync::atomic::Ordering;
@@ -233,42 +232,14 @@ async fn copy_range(staged: &mut BytesMut, range: FileRange) -> io::Result<()> {
     Ok(())
 }
 
-/// Reads bytes that are in the page cache. Returns false if some are not, instead of waiting for a disk.
-fn read_now(file: &File, into: &mut [u8], position: u64) -> io::Result<bool> {
-    match read_cached(file, into, position) {
-        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(false),
-        read => Ok(read? == into.len()),
-    }
-}
-
-/// Whether the first and the last byte of a range are in the page cache. Then the rest most likely is, too.
-fn has_ends_cached(range: &FileRange) -> io::Result<bool> {
-    let file = range.open()?;
-    let last = range.position + u64::from(range.length) - 1;
-    Ok(read_now(&file, &mut [0], range.position)? && read_now(&file, &mut [0], last)?)
-}
-
 /// Reads a range into the page cache, unless its ends are there already.
 async fn warm(range: &FileRange) -> io::Result<()> {
     // Without `sendfile`, each piece is read just before it is sent.
-    if portable_io() || has_ends_cached(range)? {
+    if !is_cold(&*range.open()?, range.position, range.length)? {
         return Ok(());
     }
     let range = range.clone();
-    let read = spawn_blocking(move || {
-        let file = range.open()?;
-        let mut scratch = vec![0; 128 * 1024];
-        let mut at = range.position;
-        let end = range.position + u64::from(range.length);
-        while at < end {
-            let want = scratch.len().min((end - at) as usize);
-            match file.read_at(&mut scratch[..want], at)? {
-                0 => break,
-                read => at += read as u64,
-            }
-        }
-        Ok(())
-    });
+    let read = spawn_blocking(move || load_into_cache(&*range.open()?, range.position, range.length));
     read.await.map_err(io::Error::other)?
 }
 
@@ -280,6 +251,7 @@ use portable as platform;
 #[cfg(all(target_os = "linux", not(simulation)))]
 mod linux {
     use super::*;
+    use ottla_system::portable_io;
     use rustix::fs::sendfile;
     use rustix::net::SendFlags;
 

@@ -3,6 +3,7 @@
 use crate::replication::brokers::Brokers;
 use crate::replication::fetch_set::{Conditions, FetchSet, ReadMode};
 use crate::replication::partition::{FetchIsolation, Partition, ReadRequest};
+use crate::replication::prefetch::Prefetch;
 use crate::replication::replicas::{Plan, Replicas};
 use crate::replication::session::Key;
 use crate::replication::waiters::{Counted, Waiters};
@@ -121,7 +122,14 @@ impl FetchReader<'_> {
             if let Some(max_wait) = follower.and_then(|follower| awaited.max_wait(follower.id, self.brokers.now())) {
                 deadline = deadline.min(began + max_wait);
             }
-            let has_timed_out = timeout_at(deadline, set.inbox.filled()).await.is_err();
+            let has_news = async {
+                tokio::select! {
+                    biased;
+                    () = set.inbox.filled() => {}
+                    () = set.prefetch.ended() => {}
+                }
+            };
+            let has_timed_out = timeout_at(deadline, has_news).await.is_err();
             (began, is_first) = (Instant::now(), false);
             is_over |= has_timed_out || began >= deadline;
         }
@@ -152,6 +160,7 @@ impl FetchReader<'_> {
             broker_changes: (self.mode.follower.is_some() || self.mode.rack.is_some()).then(|| self.brokers.changes()),
         });
         set.activity.note_fetch(arrived);
+        set.prefetch.update();
         self.view.authorize(&mut set.collect_due(self.min_bytes));
     }
 
@@ -221,7 +230,10 @@ impl FetchReader<'_> {
                     // Subscribe before reading, so that a change in between is not missed.
                     let counted = (self.min_bytes > 1).then(|| Counted::from_now(&partition.log(), request.upto));
                     entry.subscription = subscribe(partition.waiters(request.upto), counted);
-                    (self.read_partition(&partition, &request, read), Some(partition))
+                    (
+                        self.read_partition(&partition, &request, &mut set.prefetch, read),
+                        Some(partition),
+                    )
                 }
                 Err(error) => (Err(error), None),
             },
@@ -268,6 +280,7 @@ impl FetchReader<'_> {
         &self,
         partition: &Arc<Partition>,
         request: &ReadRequest,
+        prefetch: &mut Prefetch,
         read: &mut Read,
     ) -> Result<PartitionData, ErrorCode> {
         if partition.is_closed() {
@@ -283,7 +296,7 @@ impl FetchReader<'_> {
                 ..partition.offsets()
             });
         }
-        let mut answer = match partition.read(request) {
+        let mut answer = match prefetch.read(partition, request) {
             Err(ErrorCode::OffsetMovedToTieredStorage) => self.read_remote(partition, request, read)?,
             answer => answer?,
         };

@@ -5,6 +5,7 @@
 
 use crate::replication::leader::SessionActivity;
 use crate::replication::partition::{FetchIsolation, Follower, Quirks};
+use crate::replication::prefetch::Prefetch;
 use crate::replication::session::{FetchPartition, Key};
 use crate::replication::waiters::{Inbox, Subscription};
 use compact_str::CompactString;
@@ -23,6 +24,7 @@ pub struct FetchSet {
     pub(super) due: Vec<usize>,
     pub(super) inbox: Arc<Inbox<usize>>,
     pub(super) activity: SessionActivity,
+    pub(super) prefetch: Prefetch,
     conditions: Option<Conditions>,
     /// The highest turn of an entry.
     last_turn: u64,

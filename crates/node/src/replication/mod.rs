@@ -6,7 +6,7 @@
 //! and `replica_manager` creates and removes partitions when the metadata changes. `fetch` reads the partitions of a Fetch
 //! request, and `session` or `sessionless` keeps them until the next one. `fetch_tags` has what Ottla adds to Kafka's Fetch.
 //! `integrity` describes unhealthy replicas for operators. `tier` reads from remote storage. `slow_work` keeps
-//! the flushes of one partition from delaying others.
+//! the flushes of one partition from delaying others, and `prefetch` does so for its reads.
 
 mod awaited_followers;
 pub mod brokers;
@@ -23,6 +23,7 @@ mod log_comparison;
 pub(crate) mod loss;
 pub mod partition;
 pub(crate) mod placements;
+mod prefetch;
 pub(crate) mod quota;
 pub(crate) mod replica_manager;
 pub mod replicas;

@@ -28,8 +28,8 @@ use compact_str::CompactString;
 use invariants::WriteGuard;
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::directory;
-pub use ottla_disk::log::Appended;
 use ottla_disk::log::{Access, AppendOptions, Log, LogSettings, Proof, ReadError, TimedOffset};
+pub use ottla_disk::log::{Appended, Hold, Writer};
 use ottla_messages::fetch_response::PartitionData;
 use ottla_messages::writer::Records;
 use ottla_records::validate::{Accepted, Rejection};
@@ -546,6 +546,11 @@ impl Partition {
             may_take_long(|| self.flush(now))?;
         }
         Ok(uncommitted)
+    }
+
+    /// See `Log::hold`.
+    pub(crate) fn hold<'a>(&self, bytes: usize, writer: impl FnOnce() -> Writer<'a>) -> Option<Hold> {
+        self.state().log.hold(bytes, writer)
     }
 
     /// Call this if an append has failed. A leader whose disk is full makes way (`background/disk_space.rs`).

@@ -10,12 +10,13 @@
 use crate::locks::Mutex;
 use crate::simulated::hosts::HostId;
 use crate::simulated::pages::Survival;
-use crate::simulated::{hosts, random};
+use crate::simulated::{device, hosts, random};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -132,13 +133,9 @@ fn set_member(hosts: &mut BTreeSet<HostId>, host: HostId, is_member: bool) {
 /// Remembers the current content of a file, or the names in a directory, as safe from a power failure.
 pub fn sync_data(file: &File) -> io::Result<()> {
     let about = file.metadata()?;
-    // Open the file again, because it may be open only for writing. This link works even if the file was renamed or
-    // removed.
-    let path = format!("/proc/self/fd/{}", file.as_raw_fd());
-    let is_within = |dir: &PathBuf| std::fs::read_link(&path).is_ok_and(|name| name.starts_with(dir));
-    if DISKS.lock().dead.iter().any(is_within) {
-        return Err(rustix::io::Errno::IO.into());
-    }
+    finish_writeback(file, 0..about.len())?;
+    // Open the file again, because it may be open only for writing.
+    let path = link_to(file);
     if let Some((part, time)) = hosts::current().and_then(|life| *life.slow_flushes.lock())
         && std::fs::read_link(&path)?.to_string_lossy().contains(part)
     {
@@ -156,6 +153,22 @@ pub fn sync_data(file: &File) -> io::Result<()> {
 
 pub fn sync_all(file: &File) -> io::Result<()> {
     sync_data(file)
+}
+
+pub fn start_writeback(_file: &File, _range: Range<u64>) {}
+
+/// Takes time and may fail, but protects nothing from a power failure.
+pub fn finish_writeback(file: &File, range: Range<u64>) -> io::Result<()> {
+    let is_within = |dir: &PathBuf| std::fs::read_link(link_to(file)).is_ok_and(|name| name.starts_with(dir));
+    if DISKS.lock().dead.iter().any(is_within) {
+        return Err(rustix::io::Errno::IO.into());
+    }
+    device::write(file, range.end)
+}
+
+/// This link works even if the file was renamed or removed.
+fn link_to(file: &File) -> String {
+    format!("/proc/self/fd/{}", file.as_raw_fd())
 }
 
 fn names_in(folder: &Path) -> io::Result<Names> {

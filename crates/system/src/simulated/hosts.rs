@@ -1,6 +1,7 @@
 //! The simulated hosts: which tasks belong to each, and how a host dies or is suspended.
 
 use crate::locks::Mutex;
+use crate::simulated::device::Device;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::panic::resume_unwind;
@@ -40,6 +41,8 @@ pub struct Life {
     pub slow_module: Mutex<&'static str>,
     /// Each flush of a file whose path contains this text takes this long.
     pub slow_flushes: Mutex<Option<(&'static str, Duration)>>,
+    /// Set while the disk has a limited rate.
+    pub device: Mutex<Option<Device>>,
 }
 
 #[derive(Default)]
@@ -66,6 +69,7 @@ pub fn boot(host: HostId) -> Arc<Life> {
         slowness_ms: AtomicU64::new(0),
         slow_module: Mutex::new(""),
         slow_flushes: Mutex::new(None),
+        device: Mutex::new(None),
     });
     HOSTS.lock().insert(host, life.clone());
     life

@@ -5,6 +5,7 @@
 //! and can end, suspend or resume them. `net.rs` carries bytes between hosts, possibly late or never. Each host has a
 //! real directory for its files, and `disk.rs` stores what was flushed.
 
+pub mod device;
 pub mod disk;
 pub mod hosts;
 pub mod machine;

@@ -1,4 +1,4 @@
-//! Checks that all log dirs are online and have free space. `integrity.rs` and `tiers.rs` examine the same responses.
+//! Checks that all log dirs are online, have free space, and keep up. `integrity.rs` and `tiers.rs` examine the same responses.
 
 use crate::config_requests::{BROKER, config_request};
 use crate::doctor::cluster::{Brokers, Cluster, config_value};
@@ -7,6 +7,7 @@ use crate::doctor::{integrity, tiers};
 use ottla_client::client::failure::ClientError;
 use ottla_config::reserve::{RESERVED_BYTES, default_reserve};
 use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
+use ottla_messages::describe_log_dirs_response::DiskSaturation;
 
 /// A disk on which producers were stopped stays close to its reserve, on either side of it.
 const MARGIN: i64 = 256 << 10;
@@ -33,6 +34,8 @@ pub async fn check(cluster: &Cluster, brokers: &Brokers, min_free_percent: u32) 
     let mut full = Finding::error("full disks", advice, command());
     let advice = "They complete no writes. Check the disk and the kernel's log. The broker recovers by itself.";
     let mut stalled = Finding::error("stalled disks", advice, command());
+    let advice = "Those who write most are held back. Give them a quota, add brokers, or use faster disks.";
+    let mut saturated = Finding::warning("saturated disks", advice, command());
     let mut skipped = None;
     for ((id, answer), (_, config)) in answers.into_iter().zip(configs) {
         let dirs = answer.and_then(|answer| ClientError::check(answer.error_code, None).map(|()| answer.results));
@@ -50,6 +53,9 @@ pub async fn check(cluster: &Cluster, brokers: &Brokers, min_free_percent: u32) 
             let reserve = reserve.unwrap_or(default_reserve(total.unsigned_abs()) as i64);
             let name = format!("{} on broker {id}", dir.log_dir);
             let with_space = format!("{name} ({} of {} MiB free)", free >> 20, total >> 20);
+            saturated
+                .affected
+                .extend(dir.ottla_saturation.map(|found| with_top_writer(&name, &found)));
             if dir.error_code != 0 {
                 offline.affected.push(name);
             } else if dir.ottla_is_stalled {
@@ -61,10 +67,20 @@ pub async fn check(cluster: &Cluster, brokers: &Brokers, min_free_percent: u32) 
             }
         }
     }
-    [offline, stalled, full, nearly_full]
+    [offline, stalled, full, nearly_full, saturated]
         .into_iter()
         .chain(replicas)
         .chain(tiers)
         .chain(skipped)
         .collect()
+}
+
+fn with_top_writer(name: &str, saturation: &DiskSaturation) -> String {
+    let DiskSaturation { topic, percent, .. } = saturation;
+    let source = match &saturation.client_id {
+        Some(client_id) => format!("most from client id {client_id:?}"),
+        None => "copied from other brokers".into(),
+    };
+    let megabytes = saturation.bytes_per_second / 1_000_000;
+    format!("{name} ({megabytes} MB/s, {percent} % for topic {topic}, {source})")
 }

@@ -3,6 +3,7 @@
 use crate::log::dirs::activity::Activity;
 use crate::log::dirs::schedule::{NEXT_RUN, Schedule, Task};
 use crate::log::dirs::space::Space;
+use crate::log::dirs::writeback::Writeback;
 use crate::log::integrity::extents::Extents;
 use crate::log::integrity::roster::{DirState, Roster};
 use crate::log::recovery::last_stop::{LOCK, LastStop};
@@ -51,6 +52,7 @@ pub struct Dir {
     lock: Mutex<Option<File>>,
     offline: AtomicBool,
     pub activity: Arc<Activity>,
+    pub writeback: Arc<Writeback>,
     why_unusable: Option<String>,
     /// Set if the disk has refused to create or delete a log. Housekeeping then takes the dir offline.
     pub(crate) failure: OnceLock<String>,
@@ -144,6 +146,7 @@ impl Dir {
             advances: Mutex::default(),
             offline: AtomicBool::new(true),
             activity: Arc::default(),
+            writeback: Arc::default(),
             last_stop: LastStop::default(),
             roster: Mutex::default(),
             extents: Extents::none(),

@@ -180,6 +180,11 @@ impl LogDirs {
         let copy = &moving.copy.log;
         follow_cut(log, copy, now)?;
         let copied = copy_piece(log, copy, max_bytes, log.high_watermark(), now)?;
+        if copied > max_bytes / 2 {
+            // A move keeps pace with the disk by itself, because the task that makes it must not be held.
+            let segment = copy.tail().segment.clone();
+            segment.write_back(&(0..segment.size()));
+        }
         if copied > 0 {
             return Ok(Copied::Bytes(copied));
         }

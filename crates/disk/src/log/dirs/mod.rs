@@ -1,7 +1,7 @@
 //! All logs of a broker, in the folders of `log.dirs`. A folder that fails takes only its own partitions offline.
 //!
 //! `dir` is one of these folders. `loader`, `maintenance` and `dir_move` add methods to `LogDirs`. `schedule` tells the
-//! periodic tasks which logs they must visit. `space` keeps a reserve on each disk.
+//! periodic tasks which logs they must visit. `space` keeps a reserve on each disk, and `writeback` bounds its backlog.
 
 pub(super) mod activity;
 pub(super) mod dir;
@@ -12,10 +12,12 @@ pub(super) mod maintenance;
 pub(super) mod schedule;
 pub(super) mod space;
 pub(super) mod table;
+pub(super) mod writeback;
 
 use crate::log::dirs::activity::Access;
 use crate::log::dirs::dir::{DELETE, Dir, DirError, FolderName};
 use crate::log::dirs::table::{Broken, Table};
+use crate::log::dirs::writeback::Saturation;
 use crate::log::replica::{CheckpointDir, Log, LogLocation};
 use crate::log::settings::LogSettings;
 use crate::storage::file_pool::FilePool;
@@ -61,6 +63,7 @@ pub struct DirInfo {
     pub id: Option<Uuid>,
     pub online: bool,
     pub stalled: bool,
+    pub saturation: Option<Saturation>,
     pub cordoned: bool,
     /// This and `usable_bytes` describe the file system. They are `None` if the dir is offline or its space cannot be
     /// read.
@@ -312,6 +315,7 @@ impl LogDirs {
                 sealed: dir.sealed.clone(),
                 failure: self.failure.clone(),
                 activity: dir.activity.clone(),
+                writeback: dir.writeback.clone(),
             }),
         }
     }
@@ -511,6 +515,7 @@ impl LogDirs {
                 id: dir.id(),
                 online: dir.is_online(),
                 stalled,
+                saturation: dir.writeback.saturation(),
                 cordoned: cordoned.contains(dir.path()),
                 total_bytes: space.map(|(total, _)| total),
                 usable_bytes: space.map(|(_, usable)| usable),

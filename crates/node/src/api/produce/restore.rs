@@ -7,6 +7,7 @@
 //! Kafka skips the tagged fields, and would append at other offsets. So the tools first send a request with empty
 //! records. Kafka refuses that; here it only checks the client's rights.
 
+use super::disk_waits::DiskWaits;
 use super::{ALL, Refusal, encode, find_topic, refuse_whole};
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::partition::{Appended, Partition};
@@ -31,6 +32,7 @@ struct Written {
     partition: Arc<Partition>,
     appended: Appended,
     uncommitted: Option<Uncommitted>,
+    bytes: usize,
 }
 
 pub async fn handle(
@@ -68,6 +70,10 @@ pub async fn handle(
             );
         }
     }
+    let mut disk_waits = DiskWaits::default();
+    for written in written.iter().flatten().flatten() {
+        disk_waits.note_append(cx, &written.partition, written.bytes);
+    }
     let mut written = written.into_iter();
     let mut response = ProduceResponse {
         throttle_time_ms: cx.produced(cx.size),
@@ -94,6 +100,7 @@ pub async fn handle(
             partition_responses,
         });
     }
+    disk_waits.wait(partitions, &mut response).await;
     Reply::Send(response)
 }
 
@@ -133,6 +140,7 @@ async fn append(
         partition,
         appended,
         uncommitted,
+        bytes: records.len(),
     }))
 }
 

@@ -1,0 +1,46 @@
+"""Producers that outrun a disk. `bench/run saturation` has the times, on real devices."""
+
+import errno
+
+import pytest
+
+from harness import Node, wait_for_value, wait_until
+from harness.batches import encode_batch
+from harness.disks import SlowDisk
+from harness.settings import TWO_DISKS
+from support.flood import flood
+from support.prometheus import value, values, with_http
+
+MB = 1_000_000
+
+
+@pytest.mark.parametrize("env", [{}, {"OTTLA_PORTABLE_IO": 1}], ids=["usual", "portable"])
+def test_a_flood_is_held_back_and_named(env, enter):
+    node = with_http(Node(env=env))
+    disk = SlowDisk.of(node)
+    enter(node).create_topic_on("busy", "1", 4)
+    node.create_topic_on("quiet", "1")
+    disk.path, disk.sync_delay_ms, disk.sync_bytes_per_ms = b"busy-", 1, 10_000
+    with flood(node, "busy", 4, client_id="importer"):
+        line = node.wait_for_log(r"WARN.*is the limit.*")[0]
+        assert str(node.data) in line and "topic=busy" in line and "client_id=importer" in line
+        node.write("quiet", encode_batch([(None, b"x")]))
+        assert value("ottla_log_dir_saturated", node) == 1
+        [(labels, percent)] = values("ottla_log_dir_top_writer_percent", node).items()
+        assert (labels, percent) == (f'dir="{node.data}",topic="busy",client_id="importer"', 100)
+        assert '100 % for topic busy, most from client id "importer"' in node.tool("doctor", check=False)
+        wait_until(lambda: value("ottla_log_dir_unwritten_bytes", node) < 10 * MB, "the backlog shrinks")
+    node.wait_for_log("keeps up again")
+    assert value("ottla_log_dir_saturated", node) == 0
+    assert "stalled" not in node.log() and "saturated" not in node.tool("doctor", check=False)
+
+
+def test_a_failed_writeback_takes_the_log_dir_offline(enter):
+    """The kernel reports such a failure only once, so no flush would notice it."""
+    node = with_http(Node(TWO_DISKS | {"metadata.log.dir": "$dir/quorum"}))
+    disk = SlowDisk.of(node)
+    enter(node).create_topic_on("t", "1")
+    disk.range_errno = errno.EIO
+    with flood(node, "t", 1):
+        wait_for_value(lambda: value("kafka_log_logmanager_offlinelogdirectorycount", node), 1)
+    node.wait_for_log("failed to write earlier records")

@@ -1,0 +1,201 @@
+//! Bounds the bytes of a log dir that are only in the page cache, and holds back those who write most.
+//!
+//! Left alone, the kernel collects many seconds of writes and then sends them to the disk at once. A flush of the
+//! metadata log waits behind them, and at its limit the kernel pauses every thread that writes, whatever the topic.
+//!
+//! So logs report what they have appended, and one task for each dir writes that to the disk in short steps
+//! (`node/background/writeback.rs`). The time of the steps tells the disk's `rate`, from which the `backlog` gets its
+//! limits. If the backlog grows beyond them, the disk is saturated, and writers wait in a `fair_queue` after each
+//! write. Those three modules do no I/O. None of this makes a record durable: only a flush does.
+
+mod backlog;
+mod chunk;
+mod fair_queue;
+mod rate;
+#[cfg(test)]
+mod tests;
+mod usage;
+
+pub use backlog::Next;
+pub use usage::{Saturation, Writer};
+
+use crate::log::dirs::activity::Access;
+use crate::log::dirs::dir::Dir;
+use crate::log::dirs::{HostedLog, LogDirs};
+use crate::log::replica::Log;
+use crate::log::tail::Tail;
+use crate::storage::segment::Segment;
+use backlog::{Backlog, Piece};
+use ottla_system::locks::{Mutex, MutexGuard};
+use ottla_system::{Instant, max_dirty_bytes};
+use ottla_types::Timestamp;
+use ottla_types::rules::{Rule, is_switched_on};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::timeout_at;
+
+/// The unit of all sizes here. In a simulation they shrink, so that its small records saturate disks.
+pub(crate) const KIB: u64 = if cfg!(simulation) { 1 } else { 1024 };
+
+/// A log that needs longer to fill a chunk is left to the kernel. Linux writes its bytes after 30 s, with few operations.
+const MAX_CHUNK_TIME_MS: u64 = 20_000;
+
+/// The longest wait of a writer, well below the timeouts of clients and `replica.lag.time.max.ms`.
+const MAX_HOLD: Duration = Duration::from_secs(10);
+
+/// The backlog of one log dir, shared by its logs.
+pub struct Writeback {
+    /// No other lock is taken under this one.
+    backlog: Mutex<Backlog<Weak<Segment>>>,
+    /// Copies of the backlog's values, so that most appends need no lock.
+    chunk: AtomicU64,
+    is_saturated: AtomicBool,
+    /// Notified when `next` may have changed.
+    pub changed: Notify,
+}
+
+impl Default for Writeback {
+    fn default() -> Writeback {
+        let backlog = Backlog::new(Instant::now());
+        Writeback {
+            chunk: backlog.chunk().into(),
+            is_saturated: false.into(),
+            backlog: Mutex::new(backlog),
+            changed: Notify::new(),
+        }
+    }
+}
+
+impl Writeback {
+    /// What the dir's task has to do now. A step goes to `LogDirs::write_back`, and then to `written`.
+    pub fn next(&self) -> Next<Weak<Segment>> {
+        self.change(|backlog| backlog.next(Instant::now()))
+    }
+
+    /// Ends the step, of which the disk has got pieces of these sizes.
+    pub fn written(&self, sizes: &[u64]) {
+        self.change(|backlog| backlog.written(sizes, Instant::now()));
+    }
+
+    /// Bytes that logs have reported, and that are not written yet.
+    pub fn unwritten_bytes(&self) -> u64 {
+        self.backlog.lock().bytes()
+    }
+
+    /// Set once the disk has been the limit for some seconds.
+    pub fn saturation(&self) -> Option<Saturation> {
+        self.backlog.lock().saturation().cloned()
+    }
+
+    /// Lets all writers go on, because waiting for this disk is of no use.
+    pub fn release_all(&self) {
+        self.change(Backlog::end_saturation);
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut Backlog<Weak<Segment>>) -> T) -> T {
+        let mut backlog = self.backlog.lock();
+        let result = change(&mut backlog);
+        self.chunk.store(backlog.chunk(), Relaxed);
+        self.is_saturated.store(backlog.is_saturated(), Relaxed);
+        result
+    }
+}
+
+impl LogDirs {
+    /// Writes a step of this dir, and waits for the disk. Returns the bytes of each piece that no flush had written.
+    pub fn write_back(&self, dir: &Dir, step: &[Piece<Weak<Segment>>], now: Timestamp) -> Vec<u64> {
+        if let Some(bytes) = max_dirty_bytes(dir.path()) {
+            dir.writeback.backlog.lock().max_dirty_bytes = bytes;
+        }
+        // The segments of deleted logs are gone.
+        let pieces = step.iter();
+        let pieces = Vec::from_iter(pieces.filter_map(|(segment, range)| Some((segment.upgrade()?, range))));
+        pieces
+            .iter()
+            .for_each(|(segment, range)| segment.start_writeback(range));
+        let written = Vec::from_iter(pieces.iter().map(|(segment, range)| segment.write_back(range)));
+        // A disk that completes steps is slow, and has not stalled.
+        drop(dir.activity.begin(Access::Flush));
+        for (failed, _) in pieces.iter().filter(|(segment, _)| segment.has_failed_writeback()) {
+            // The flush reports the failure, and notes that records may be lost.
+            self.each(|HostedLog { log, .. }| {
+                let has_it = log.segments().iter().any(|segment| Arc::ptr_eq(segment, failed));
+                if has_it {
+                    log.flush(log.end_offset(), now)
+                } else {
+                    Ok(())
+                }
+            });
+        }
+        written
+    }
+}
+
+/// The wait of a writer for its turn.
+pub struct Hold {
+    /// Its sender is dropped when the turn has come.
+    turn: oneshot::Receiver<()>,
+    deadline: Instant,
+}
+
+impl Hold {
+    pub async fn wait(self) {
+        let _ = timeout_at(self.deadline, self.turn).await;
+    }
+}
+
+/// The bytes at the end of the active segment that its log has not reported yet.
+#[derive(Default)]
+pub(crate) struct Unreported {
+    bytes: u64,
+    since: Timestamp,
+}
+
+impl Unreported {
+    /// Returns the bytes to report once they fill a chunk.
+    fn add(&mut self, bytes: u64, chunk: u64, now: Timestamp) -> Option<u64> {
+        if self.bytes == 0 || now.abs_diff(self.since) > MAX_CHUNK_TIME_MS {
+            (self.bytes, self.since) = (0, now);
+        }
+        self.bytes += bytes;
+        (self.bytes >= chunk).then(|| std::mem::take(&mut self.bytes))
+    }
+}
+
+impl Log {
+    /// Call this after an append of `bytes`. The writer should wait for the result before it appends again.
+    pub fn hold<'a>(&self, bytes: usize, writer: impl FnOnce() -> Writer<'a>) -> Option<Hold> {
+        let writeback = self
+            .writeback()
+            .filter(|dir| dir.is_saturated.load(Relaxed) && bytes > 0)?;
+        let (writer, now) = (writer(), Instant::now());
+        let turn = writeback.change(|backlog| backlog.admit(self.topic(), writer, bytes as u64, now))?;
+        writeback.changed.notify_one();
+        let deadline = now + MAX_HOLD;
+        Some(Hold { turn, deadline })
+    }
+
+    /// Call this when the active segment has grown by `bytes`.
+    pub(crate) fn report_unwritten(&self, mut tail: MutexGuard<'_, Tail>, bytes: u64, now: Timestamp) {
+        let Some(writeback) = self.writeback().filter(|_| is_switched_on(Rule::BoundUnwrittenBytes)) else {
+            return;
+        };
+        let Some(bytes) = tail.unreported.add(bytes, writeback.chunk.load(Relaxed), now) else {
+            return;
+        };
+        let (segment, range) = (Arc::downgrade(&tail.segment), tail.size - bytes..tail.size);
+        drop(tail);
+        // The weak reference keeps this address from being used again.
+        let id = segment.as_ptr().addr();
+        if writeback.change(|backlog| backlog.add(id, segment, range, Instant::now())) {
+            writeback.changed.notify_one();
+        }
+    }
+
+    /// `None` for the metadata log, which is always flushed.
+    fn writeback(&self) -> Option<&Writeback> {
+        Some(&self.place.kept.as_ref()?.writeback)
+    }
+}
