@@ -44,8 +44,9 @@ def exceeded_limits(figures):
 
     def is_exceeded(row, sides):
         figure = median(sides[-1])
-        value = median(ratios(*sides)) if len(sides) == 2 else figure
-        return value > row.get("max", math.inf) or figure > row.get("max_figure", math.inf)
+        if figure > row.get("max_figure", math.inf):
+            return True
+        return "max" in row and (median(ratios(*sides)) if len(sides) == 2 else figure) > row["max"]
 
     limited = (name for name in figures if {"max", "max_figure"} & ROWS.get(name, {}).keys())
     return [name for name in limited if is_exceeded(ROWS[name], list(figures[name]["sides"].values()))]

@@ -47,14 +47,17 @@ def write():
     draw_readme_chart(load(ROOT / "bench/results/chart.json"))
     figures = load(ROOT / "bench/results/performance.json")
     head = ["row", "work", "Ottla", "compared with", "ratio (min–max)"]
-    replicated = [name for name in ROWS if name.startswith("replicated-")]
+    replicated = [name for name in ROWS if name.startswith(("replicated-", "small-"))]
+    saturated = [name for name in ROWS if name.startswith("saturated-")]
     parts = [
         "### Three replicas, beside Apache Kafka",
         table(head, (cells(name, figures[name]) for name in replicated)),
+        "### When the disks are the limit",
+        table(["row", "figure", "Ottla", "Apache Kafka"], (saturated_cells(name, figures[name]) for name in saturated)),
         "### Idle things, traffic and maintenance",
         draw_rows(figures, IDLE_PANELS, "idle-cost", "What idle partitions, connections and groups cost"),
         draw_rows(figures, TRAFFIC_PANELS, "traffic-cost", "Ottla against the machine's limits and other brokers"),
-        table(head, (cells(name, figures[name]) for name in ROWS if name not in replicated)),
+        table(head, (cells(name, figures[name]) for name in ROWS if name not in replicated + saturated)),
         table(["phase of `restarts`", "seconds", "memory of all nodes after it, MB"], phases(figures)),
         machines(figures),
     ]
@@ -113,6 +116,13 @@ def cells(name, figure):
         ratio = summary(ratios(reference, measured), " ×")
     value = summary([median(measured)], f" {row['unit']}")
     return [f"`{name}`", row["title"].format(**figure["sizes"]), value, against, ratio]
+
+
+def saturated_cells(name, figure):
+    """Without a ratio, because many of these figures are 0."""
+    values = (figure["sides"][label][0] for label in ("Ottla", "Kafka"))
+    texts = (short(value) if isinstance(value, float) else str(value) for value in values)
+    return [f"`{name}`", ROWS[name]["title"], *(f"{text} {ROWS[name]['unit']}".strip() for text in texts)]
 
 
 def phases(figures):

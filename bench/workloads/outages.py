@@ -6,7 +6,6 @@ time in which one partition acknowledges nothing. Each disk is an ext4 file syst
 """
 
 import contextlib
-import ctypes
 import fcntl
 import functools
 import itertools
@@ -22,10 +21,10 @@ from time import monotonic as now
 from confluent_kafka import KafkaException, Producer
 
 from harness import load, run, wait_until
+from harness.disks import LoopDisk, keep_mounts_private
 
 PARTITIONS = frozenset(range(24))
 CLIENT = load.IMPATIENT | {"acks": "all"}
-CLONE_NEWNS = 0x20000
 EXT4_IOC_SHUTDOWN = 0x8004587D
 EXT4_GOING_FLAGS_NOLOGFLUSH = struct.pack("I", 2)
 
@@ -35,10 +34,7 @@ def situation(play):
 
     @functools.wraps(play)
     def workload(bench):
-        # With a mount namespace of its own, this process leaves no mounts behind.
-        if ctypes.CDLL(None).unshare(CLONE_NEWNS) != 0:
-            raise PermissionError("this workload needs root")
-        run("mount --make-rprivate /")
+        keep_mounts_private()
         for name in bench.peer_names:
             with Site(bench, name) as site:
                 bench.record(name, play(site) | {"nodes down at the end": str(len(site.ended()))})
@@ -231,10 +227,7 @@ class Site(contextlib.ExitStack):
         for node in peer.nodes:
             node.wrapper = wrapper
             for name in disks:
-                (node.dir / name).mkdir()
-                run(f"mkfs.ext4 -q -m 0 {name}.img 512M", cwd=node.dir)
-                run(f"mount -o loop {name}.img {name}", cwd=node.dir)
-                self.callback(run, "umount --lazy", node.dir / name, check=False)
+                self.enter_context(LoopDisk(node.dir / name, "512M"))
         self.callback(peer.close)
         peer.start()
         peer.request_topics({"t": len(PARTITIONS)})

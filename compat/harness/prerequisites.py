@@ -16,6 +16,7 @@ PROBES = {
     "root": "test $(id -u) = 0",
     "user-namespaces": "unshare --map-root-user --net --mount true",
     "ext4-or-xfs": "df --output=fstype . | grep -qE '^(ext4|xfs|f2fs)$'",
+    "blkio": "test -w /sys/fs/cgroup/blkio/blkio.throttle.write_bps_device",
     "cargo-clippy": "cargo clippy --version",
     "cargo-fmt": "cargo fmt --version",
 }
