@@ -6,9 +6,11 @@ producer floods 100 partitions with three replicas. Beside it, other clients wri
 
 import contextlib
 import itertools
+import json
 import os
 import threading
 import time
+from operator import itemgetter
 from time import monotonic as now
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
@@ -25,7 +27,7 @@ PARTITIONS = 100
 RECORD_BYTES = 1000
 PHASE = 40
 # A replica that has not caught up after this many phases is given up.
-MAX_PHASES = 4
+MAX_PHASES = 12
 
 
 def bench_disks(bench):
@@ -45,6 +47,7 @@ class Site(contextlib.ExitStack):
     def __init__(self, bench, name):
         super().__init__()
         self.phase = PHASE * bench.options.seconds
+        self.patience = max(MAX_PHASES * self.phase, 60)
         self.megabytes = bench.options.megabytes
         self.peer = bench.peer(name, load.SETTINGS | {"log.dirs": "$dir/disk/data"}, brokers=3, controllers=0)
         self.cluster = self.peer.cluster
@@ -91,7 +94,7 @@ class Site(contextlib.ExitStack):
         return figures
 
     def kill(self):
-        self.victim = self.cluster.node(self.quorum().leader_id)
+        self.victim = self.cluster.node(max(self.quorum()["leaderId"], 1))
         since = now()
         self.victim.kill()
         time.sleep(self.phase / 2)
@@ -109,35 +112,34 @@ class Site(contextlib.ExitStack):
         return self.peer.kbench("produce", **self.load(topic, partitions), bytes=megabytes * 1e6, secs=60)
 
     def flooded_bytes(self):
-        lines = self.cluster.tool("get-offsets --topic flood").splitlines()
-        return RECORD_BYTES * sum(int(line.rpartition(":")[2]) for line in lines)
+        """Those of the node that has least."""
+        logs = ((node.dir / "disk/data").glob("flood-*/*.log") for node in self.peer.nodes)
+        return min(sum(log.stat().st_size for log in of_node) for of_node in logs)
 
     def until_in_sync(self, begin):
-        """The seconds from `begin` until every partition has three replicas in sync, or the time limit."""
+        """The seconds from `begin` until every partition has three replicas in sync, or a text."""
         began = now()
-        begin()
-        with contextlib.suppress(TimeoutError):
-            wait_until(lambda: self.probes.is_in_sync, timeout=MAX_PHASES * max(self.phase, 10))
+        try:
+            begin()
+            wait_until(lambda: self.probes.is_in_sync, timeout=self.patience)
+        except (TimeoutError, AssertionError, ValueError):
+            return f"not done after {now() - began:.0f}"
         return now() - began
 
     def quorum(self):
-        def describe(node):
-            with contextlib.suppress(OSError):
-                answer = node.call("DescribeQuorum", 0, topics=[dict(topic_name="__cluster_metadata", partitions=[{}])])
-                return next((t.partitions[0] for t in answer.topics if not t.partitions[0].error_code), None)
-
-        nodes = itertools.cycle(self.cluster.running_brokers())
-        return wait_until(lambda: describe(next(nodes)), "the quorum has a leader", 300)
+        """The latest state of the quorum. It is read from the files, because there may be no leader to ask."""
+        files = (node.dir / "disk/data/__cluster_metadata-0/quorum-state" for node in self.peer.nodes)
+        return max((json.loads(file.read_text()) for file in files), key=itemgetter("leaderEpoch", "leaderId"))
 
     @contextlib.contextmanager
     def watch(self, prefix=""):
         """Yields a dictionary, which gets what the probes and the cluster have suffered during the block."""
-        figures, epoch, since = {}, self.quorum().leader_epoch, now()
+        figures, epoch, since = {}, self.quorum()["leaderEpoch"], now()
         yield figures
         figures[prefix + "write"] = 1000 * p99(self.probes.latencies("write", since))
         figures[prefix + "commit"] = 1000 * p99(self.probes.latencies("commit", since))
         figures[prefix + "shrinks"] = sum(at > since for at in self.probes.shrinks)
-        figures[prefix + "epochs"] = self.quorum().leader_epoch - epoch
+        figures[prefix + "epochs"] = self.quorum()["leaderEpoch"] - epoch
 
 
 class Probes(contextlib.ExitStack):
