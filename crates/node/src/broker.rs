@@ -218,14 +218,8 @@ impl RunningNode {
             let request = config.roles.broker.then(request);
             let watch = |http| HttpListener::start(http, &services, listening.connections(), &sockets, hosted.clone());
             let http_listener = watchers.map(watch);
-            let (broker, sockets) = match request {
-                Some(request) => {
-                    let loaded = Broker::load(request, timing, &services, &mut publisher, &fetchers).await?;
-                    let sockets = sockets.into_iter().map(Bound::listen).collect::<Result<_, _>>()?;
-                    (Some(Broker::start(loaded, &services, &fetchers).await?), sockets)
-                }
-                None => (None, sockets),
-            };
+            let loading = request.map(|request| Broker::load(request, timing, &services, &mut publisher, &fetchers));
+            let (broker, sockets) = Broker::start_after(loading, sockets, &services, &fetchers).await?;
             options.topics.create(&services).await?;
             listening.serve_clients(sockets).await;
             http_listener.iter().for_each(|listener| listener.set_open(true));
@@ -330,12 +324,19 @@ impl Broker {
         Ok((lifecycle, hanging))
     }
 
-    /// Resolves when the broker is unfenced.
-    async fn start(
-        (lifecycle, hanging): (Lifecycle, OpenTransactions),
+    /// Lets the sockets listen once the logs are loaded, and resolves when the broker is unfenced. `loading` is `None` if
+    /// the node is only a controller.
+    async fn start_after(
+        loading: Option<impl Future<Output = Result<(Lifecycle, OpenTransactions), NodeError>>>,
+        sockets: Vec<Bound>,
         services: &Arc<Services>,
         fetchers: &Arc<Fetchers>,
-    ) -> Result<Broker, NodeError> {
+    ) -> Result<(Option<Broker>, Vec<Bound>), NodeError> {
+        let Some(loading) = loading else {
+            return Ok((None, sockets));
+        };
+        let (lifecycle, hanging) = loading.await?;
+        let sockets = sockets.into_iter().map(Bound::listen).collect::<Result<_, _>>()?;
         let (lifecycle, config) = (Arc::new(lifecycle), services.metadata.config());
         // Wait until this broker itself sees that it is unfenced, so that clients find it in the metadata as soon as
         // they can connect.
@@ -348,7 +349,7 @@ impl Broker {
         let (stop_background, ending) = watch::channel(false);
         let cut_off = Arc::new(Notify::new());
         let background = background_tasks::start(services, fetchers, &lifecycle, ending, cut_off.clone(), hanging);
-        Ok(Broker {
+        let broker = Broker {
             lifecycle,
             stop_background,
             background,
@@ -356,7 +357,8 @@ impl Broker {
             groups: services.coordinators.groups.clone(),
             transactions: services.coordinators.transactions.clone(),
             shares: services.coordinators.shares.clone(),
-        })
+        };
+        Ok((Some(broker), sockets))
     }
 
     /// Stops the broker. With a time limit in `handover`, a controlled shutdown first moves its leaderships to other
