@@ -20,7 +20,7 @@ pub async fn run(replica_manager: Arc<ReplicaManager>, dir: Arc<Dir>) {
                 let (manager, of_step) = (replica_manager.clone(), dir.clone());
                 let writing = spawn_blocking(move || manager.dirs.write_back(&of_step, &step, manager.brokers.date()));
                 // After a panic, the kernel writes these bytes.
-                dir.writeback.written(&writing.await.unwrap_or_default());
+                dir.writeback.written(writing.await.unwrap_or_default());
             }
             Next::Wait(Some(until)) => drop(timeout_at(until, dir.writeback.changed.notified()).await),
             Next::Wait(None) => dir.writeback.changed.notified().await,

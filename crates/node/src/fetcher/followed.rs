@@ -127,6 +127,9 @@ struct FollowedPartition {
     failures: u32,
     /// Number of the response that last brought records (`Followed::responses_with_records`).
     served: u64,
+    /// The latest value of `Followed::saturations` with which it has appended, and with which its disk was saturated.
+    appended_in: u32,
+    saturated_in: u32,
 }
 
 impl FollowedPartition {
@@ -172,6 +175,8 @@ pub struct Followed {
     held_back: BTreeSet<Key>,
     /// See `ONE_AT_A_TIME_MS`.
     one_at_a_time_until: Option<Uptime>,
+    /// How often such a time has begun.
+    saturations: u32,
     /// Counts the responses that brought records.
     responses_with_records: u64,
     /// Partitions that are not fetched until their job has ended.
@@ -199,6 +204,8 @@ impl Followed {
             due: AT_ONCE,
             failures: 0,
             served: 0,
+            appended_in: 0,
+            saturated_in: 0,
         };
         self.leave(&key);
         self.partitions.insert(key, one);
@@ -285,7 +292,11 @@ impl Followed {
         if self.is_awaited(key) {
             return Writer::Follower;
         }
-        self.one_at_a_time_until = Some(now + ONE_AT_A_TIME_MS);
+        let before = self.one_at_a_time_until.replace(now + ONE_AT_A_TIME_MS);
+        self.saturations += u32::from(before.is_none_or(|until| until <= now));
+        if let Some(one) = self.partitions.get_mut(key) {
+            one.saturated_in = self.saturations;
+        }
         Writer::CatchUp
     }
 
@@ -303,13 +314,24 @@ impl Followed {
         let is_throttled = !held_back.is_empty();
         if self.one_at_a_time_until.is_some_and(|until| until > now) {
             let free = self.behind.difference(&held_back);
-            let lags = Vec::from_iter(free.filter_map(|key| Some((self.partitions.get(key)?.lag()?, *key))));
+            let lags = Vec::from_iter(free.filter_map(|key| Some((self.rank(key)?, *key))));
             let closest = lags.iter().min();
             held_back.extend(lags.iter().filter(|lag| Some(*lag) != closest).map(|(_, key)| key));
         }
         self.touched.extend(held_back.symmetric_difference(&self.held_back));
         self.held_back = held_back;
         is_throttled
+    }
+
+    /// The order in which partitions catch up on a saturated disk: the one that is at it, then those whose disk is not known
+    /// yet, then by their lag. `None` if the partition need not wait for others, for example because its disk keeps up.
+    fn rank(&self, key: &Key) -> Option<(bool, bool, Offset)> {
+        let one = self.partitions.get(key)?;
+        let is_saturated = one.saturated_in == self.saturations;
+        let lag = one
+            .lag()
+            .filter(|_| is_saturated || one.appended_in != self.saturations)?;
+        Some((!self.jobs.contains_key(key), is_saturated, lag))
     }
 
     /// All partitions to fetch. Those that have waited longest for records come first. The leader fills its response in
@@ -394,7 +416,7 @@ impl Followed {
 
     /// Stores the state of a log after a response was processed.
     pub fn done(&mut self, key: &Key, leader_epoch: LeaderEpoch, progress: FollowerProgress) {
-        let responses_with_records = self.responses_with_records + 1;
+        let (responses_with_records, saturations) = (self.responses_with_records + 1, self.saturations);
         let Some(one) = self.of(key, leader_epoch) else { return };
         one.failures = 0;
         let before = one.progress.replace(progress);
@@ -402,7 +424,7 @@ impl Followed {
         one.has_caught_up |= one.has_committed();
         let is_awaited = one.is_awaited();
         if before.is_some_and(|before| before.end < progress.end) {
-            one.served = responses_with_records;
+            (one.served, one.appended_in) = (responses_with_records, saturations);
             self.responses_with_records = responses_with_records;
         }
         if is_awaited {
@@ -495,12 +517,35 @@ mod tests {
             followed.hold_back(UNTHROTTLED, Uptime(now));
             BTreeSet::from_iter(keys(followed))
         };
-        assert_eq!(followed.note_saturation(&KEY, Uptime(0)), Writer::CatchUp);
+        for key in [KEY, OTHER] {
+            assert_eq!(followed.note_saturation(&key, Uptime(0)), Writer::CatchUp);
+        }
         assert_eq!(fetched_at(&mut followed, 1), [OTHER].into());
         assert_eq!(fetched_at(&mut followed, ONE_AT_A_TIME_MS), [KEY, OTHER].into());
         followed.done(&OTHER, EPOCH, at(50));
         assert_eq!(followed.note_saturation(&OTHER, Uptime(0)), Writer::Follower);
         assert_eq!(fetched_at(&mut followed, 2), [KEY, OTHER].into());
+    }
+
+    #[test]
+    fn a_partition_on_another_disk_does_not_wait_for_a_saturated_one() {
+        let mut followed = followed();
+        for (key, high_watermark) in [(KEY, 50), (OTHER, 90)] {
+            followed.read(
+                &key,
+                &asked(10),
+                PartitionData {
+                    high_watermark,
+                    ..PartitionData::default()
+                },
+            );
+        }
+        followed.note_saturation(&KEY, Uptime(0));
+        followed.hold_back(UNTHROTTLED, Uptime(1));
+        assert_eq!(keys(&mut followed), [OTHER], "its disk is not known yet");
+        followed.done(&OTHER, EPOCH, at(20));
+        followed.hold_back(UNTHROTTLED, Uptime(2));
+        assert_eq!(keys(&mut followed), [KEY, OTHER]);
     }
 
     #[test]

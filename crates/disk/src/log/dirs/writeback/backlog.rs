@@ -1,18 +1,17 @@
 //! The unwritten bytes of one disk: when they are written, and when writers have to wait.
 //!
-//! All limits are times that the disk needs for the backlog:
+//! The limits are counted in units. A unit is what the disk writes in a second, or `UNIT_PER_FILE` for each file in the
+//! backlog if that is more. It is at most two fifths of what the kernel would leave unwritten, so that it never takes over.
 //!
 //! | backlog | what happens |
 //! |---|---|
-//! | below 1 s | Nothing. Bytes are written once they are `MAX_AGE` old. |
-//! | from 1 s | Writeback runs until half of that is left. |
-//! | from 2 s, or from 1 s for `MAX_BURST_TIME` | The disk is saturated. Writers are held until a quarter of a second is left, and then keep it there. |
-//!
-//! A second counts as at most two fifths of what the kernel would leave unwritten, so that it never takes over.
+//! | below 1 unit | Nothing. Bytes are written once they are `MAX_AGE` old. |
+//! | from 1 unit | Writeback runs until half of that is left. |
+//! | from 2 units, or from 1 for `MAX_BURST_TIME` | The disk is saturated. Writers keep the backlog at its `Target`. |
 
-use super::chunk::ChunkSize;
-use super::fair_queue::FairQueue;
+use super::fair_queue::{FairQueue, Flow};
 use super::rate::Rate;
+use super::target::Target;
 use super::usage::{Period, Saturation, Writer};
 use super::{KIB, MAX_HOLD};
 use ottla_system::Instant;
@@ -29,18 +28,19 @@ const STEPS_PER_SECOND: u64 = 20;
 const MAX_PIECES_PER_STEP: usize = 256;
 /// The limits never assume less than this rate, so that one slow step does not hold back a modest load.
 const MIN_RATE: u64 = 8 * 1024 * KIB;
+/// With smaller pieces, a disk may be short of operations although it could write many more bytes.
+const UNIT_PER_FILE: u64 = 512 * KIB;
 /// For systems that do not tell their limit for unwritten bytes.
 const DEFAULT_MAX_DIRTY_BYTES: u64 = 1024 * 1024 * KIB;
 /// A disk that writes for this long without gaining on its backlog is the limit, even if other brokers hold its writers.
 const MAX_BURST_TIME: Duration = Duration::from_secs(3);
-/// The disk is no longer saturated once no writer has waited for this long.
+/// The disk is no longer saturated once it has been the limit in no `Period` for this long.
 const CALM_TIME: Duration = Duration::from_secs(10);
 /// After a saturation, writeback stays as prompt until it has had a pause of this length. Another broker may be the limit
 /// for a while, and this disk must not rest meanwhile.
 const PROMPT_TIME: Duration = Duration::from_secs(2);
 /// How often a saturated disk without work makes room again, because writers may not have used their turn.
 const IDLE_INTERVAL: Duration = Duration::from_millis(5);
-/// The length of a `Period`, in time that the disk works.
 const PERIOD: Duration = Duration::from_secs(2);
 
 /// What to do next.
@@ -64,7 +64,6 @@ pub struct Backlog<F> {
     rate: Rate,
     /// See `ottla_system::max_dirty_bytes`.
     pub max_dirty_bytes: u64,
-    chunk: ChunkSize,
     state: State,
     /// See `PROMPT_TIME`.
     prompt_until: Instant,
@@ -86,9 +85,10 @@ enum State {
 
 struct Saturated {
     writers: FairQueue,
-    last_wait: Instant,
+    target: Target,
     period: Period,
-    /// Of the last complete period.
+    /// The end and the summary of the last period in which the disk was the limit.
+    last_limit: Instant,
     summary: Option<Saturation>,
 }
 
@@ -100,7 +100,6 @@ impl<F: Clone> Backlog<F> {
             bytes: 0,
             rate: Rate::new(now),
             max_dirty_bytes: DEFAULT_MAX_DIRTY_BYTES,
-            chunk: ChunkSize::default(),
             state: State::Collecting,
             prompt_until: now,
             step_began: None,
@@ -123,21 +122,22 @@ impl<F: Clone> Backlog<F> {
         let joined = unwritten.range.start.min(range.start)..range.end;
         self.bytes = self.bytes + length(&joined) - length(&unwritten.range);
         unwritten.range = joined;
-        let second = self.bytes_per_second(now);
+        let unit = self.unit(now);
         let limit = match self.state {
-            State::Writing { since } if now - since > MAX_BURST_TIME => second,
-            State::Collecting | State::Writing { .. } => 2 * second,
+            State::Writing { since } if now - since > MAX_BURST_TIME => unit,
+            State::Collecting | State::Writing { .. } => 2 * unit,
             State::Saturated(_) => u64::MAX,
         };
         if self.bytes > limit {
             self.state = State::Saturated(Box::new(Saturated {
                 writers: FairQueue::default(),
-                last_wait: now,
-                period: Period::default(),
+                target: Target::new(limit),
+                period: Period::new(now),
+                last_limit: now,
                 summary: None,
             }));
         }
-        was_empty || self.is_due(second, now)
+        was_empty || self.is_due(now)
     }
 
     /// Counts an append. Returns what its writer has to wait for.
@@ -148,37 +148,26 @@ impl<F: Clone> Backlog<F> {
         bytes: u64,
         now: Instant,
     ) -> Option<oneshot::Receiver<()>> {
-        // Followers go before the producers of their topic, or they would fall out of the ISR if those use `acks=1`.
-        let lead = self.bytes_per_second(now)
-            / if writer == Writer::Follower {
-                2
-            } else {
-                STEPS_PER_SECOND
-            };
+        let lead = self.bytes_per_second(now) / STEPS_PER_SECOND;
         // A disk that hangs must fill up, so that appends block and the broker notices the stall.
         let hangs = self.step_began.is_some_and(|began| now - began > MAX_HOLD);
         let saturated = self.saturated().filter(|_| !hangs)?;
         saturated.period.count(topic, writer, bytes);
-        let flow = (writer != Writer::CatchUp).then(|| topic.clone());
-        let turn = saturated.writers.admit(flow, bytes, lead)?;
-        saturated.last_wait = now;
+        let turn = saturated.writers.admit(Flow::of(topic, writer), bytes, lead)?;
+        saturated.period.has_held_writers = true;
         Some(turn)
     }
 
     pub fn next(&mut self, now: Instant) -> Next<F> {
-        let is_calm =
-            |saturated: &mut Saturated| !saturated.writers.has_waiters() && now - saturated.last_wait >= CALM_TIME;
-        if self.saturated().is_some_and(is_calm) {
-            self.end_saturation();
-        }
-        let second = self.bytes_per_second(now);
-        let is_due = self.is_due(second, now);
+        self.end_period_if_due(now);
+        let is_due = self.is_due(now);
         match self.state {
             State::Collecting if is_due => self.state = State::Writing { since: now },
             State::Writing { .. } if !is_due => self.state = State::Collecting,
             _ => {}
         }
-        let pieces = self.take(second / STEPS_PER_SECOND, |since| is_due || now - since >= MAX_AGE);
+        let wanted = self.bytes_per_second(now) / STEPS_PER_SECOND;
+        let pieces = self.take(wanted, |since| is_due || now - since >= MAX_AGE);
         if !pieces.is_empty() {
             self.step_began = Some(now);
             if self.is_saturated() || (is_due && now < self.prompt_until) {
@@ -186,56 +175,59 @@ impl<F: Clone> Backlog<F> {
             }
             return Next::Write(pieces);
         }
-        self.make_room(0, now);
-        if let Some(saturated) = self.saturated() {
-            let has_waiters = saturated.writers.has_waiters();
-            return Next::Wait(Some(if has_waiters {
-                now + IDLE_INTERVAL
-            } else {
-                saturated.last_wait + CALM_TIME
-            }));
+        self.make_room(0);
+        match self.saturated() {
+            Some(saturated) if saturated.writers.has_waiters() => Next::Wait(Some(now + IDLE_INTERVAL)),
+            Some(saturated) => Next::Wait(Some(saturated.period.began + PERIOD)),
+            None => {
+                let first = self.queue.front().and_then(|id| self.files.get(id));
+                Next::Wait(first.map(|first| first.since + MAX_AGE))
+            }
         }
-        let first = self.queue.front().and_then(|id| self.files.get(id));
-        Next::Wait(first.map(|first| first.since + MAX_AGE))
     }
 
-    /// Ends a step. `written` has the bytes of each piece that a flush had not written before.
-    pub fn written(&mut self, written: &[u64], now: Instant) {
+    /// Ends a step. `bytes` are those that a flush had not written before.
+    pub fn written(&mut self, bytes: u64, now: Instant) {
         let time = self.step_began.take().map_or(Duration::ZERO, |began| now - began);
-        let bytes = written.iter().sum();
         // Old bytes do not tell the rate, because their steps are too small and too rare.
         if bytes > 0 && !matches!(self.state, State::Collecting) {
             self.rate.add(bytes, time, now);
         }
-        self.make_room(bytes, now);
-        let State::Saturated(saturated) = &mut self.state else {
+        self.make_room(bytes);
+        if let Some(saturated) = self.saturated() {
+            saturated.period.bytes += bytes;
+            saturated.period.busy += time;
+        }
+    }
+
+    fn end_period_if_due(&mut self, now: Instant) {
+        let limits = self.bytes_per_second(now) / 4..=2 * self.unit(now);
+        let Some(saturated) = self
+            .saturated()
+            .filter(|saturated| now - saturated.period.began >= PERIOD)
+        else {
             return;
         };
-        let period = &mut saturated.period;
-        period.bytes += bytes;
-        period.pieces += written.iter().filter(|bytes| **bytes > 0).count() as u64;
-        period.time += time;
-        if period.time >= PERIOD {
-            let period = std::mem::take(period);
-            self.chunk.end_period(&period);
-            saturated.summary = period.summary().or(saturated.summary.take());
-            saturated.writers.forget_idle_flows();
+        let period = std::mem::replace(&mut saturated.period, Period::new(now));
+        let busy_share = period.busy.div_duration_f64(now - period.began);
+        saturated.writers.forget_idle_flows();
+        if busy_share > 0.9 {
+            saturated.target.adjust(period.rate(now), limits);
+        }
+        if busy_share > 0.5 && period.has_held_writers {
+            (saturated.last_limit, saturated.summary) = (now, period.summary(now));
+        } else if now - saturated.last_limit >= CALM_TIME {
+            self.end_saturation();
         }
     }
 
     /// Lets all writers go on.
     pub fn end_saturation(&mut self) {
         self.state = State::Collecting;
-        self.chunk.cancel_trial();
     }
 
     pub fn bytes(&self) -> u64 {
         self.bytes
-    }
-
-    /// How many bytes a log collects before it calls `add`.
-    pub fn chunk(&self) -> u64 {
-        self.chunk.bytes
     }
 
     pub fn is_saturated(&self) -> bool {
@@ -256,7 +248,6 @@ impl<F: Clone> Backlog<F> {
         }
     }
 
-    /// The unit of all limits.
     fn bytes_per_second(&self, now: Instant) -> u64 {
         self.rate
             .per_second(now)
@@ -264,19 +255,24 @@ impl<F: Clone> Backlog<F> {
             .max(MIN_RATE)
     }
 
-    /// Whether to write, if the disk takes `second` bytes in a second.
-    fn is_due(&self, second: u64, now: Instant) -> bool {
-        self.bytes
-            > match self.state {
-                State::Collecting if now >= self.prompt_until => second,
-                State::Writing { .. } if now >= self.prompt_until => second / 2,
-                _ => second / 8,
-            }
+    fn unit(&self, now: Instant) -> u64 {
+        // Many files also have many bytes that they have not reported yet.
+        let for_files = (self.files.len() as u64 * UNIT_PER_FILE).min(self.max_dirty_bytes / 10 * 3);
+        self.bytes_per_second(now).max(for_files)
     }
 
-    fn make_room(&mut self, written: u64, now: Instant) {
-        let room = (self.bytes_per_second(now) / 4).saturating_sub(self.bytes);
-        if let Some(saturated) = self.saturated() {
+    fn is_due(&self, now: Instant) -> bool {
+        let threshold = match self.state {
+            State::Collecting if now >= self.prompt_until => self.unit(now),
+            State::Writing { .. } if now >= self.prompt_until => self.unit(now) / 2,
+            _ => self.bytes_per_second(now) / 8,
+        };
+        self.bytes > threshold
+    }
+
+    fn make_room(&mut self, written: u64) {
+        if let State::Saturated(saturated) = &mut self.state {
+            let room = saturated.target.bytes.saturating_sub(self.bytes);
             saturated.writers.make_room(written, room);
         }
     }
@@ -284,18 +280,14 @@ impl<F: Clone> Backlog<F> {
     /// Takes about `wanted` bytes from the first files, as long as `is_wanted` accepts their age.
     fn take(&mut self, wanted: u64, is_wanted: impl Fn(Instant) -> bool) -> Vec<Piece<F>> {
         let (mut pieces, mut taken) = (Vec::new(), 0);
-        // No file has two pieces in a step, because the kernel would merge those of a trial.
-        for _ in 0..self.queue.len().min(MAX_PIECES_PER_STEP) {
+        while pieces.len() < MAX_PIECES_PER_STEP {
             let first = self.queue.front().and_then(|id| Some((*id, self.files.get_mut(id)?)));
             let Some((id, first)) = first.filter(|(_, first)| taken < wanted && is_wanted(first.since)) else {
                 break;
             };
-            let (left, max) = (
-                length(&first.range),
-                wanted.max(self.chunk.bytes).min(self.chunk.max_piece()),
-            );
+            let left = length(&first.range);
             // A small rest would cost an operation of its own.
-            let bytes = if left > max / 2 * 3 { max } else { left };
+            let bytes = if left > wanted / 2 * 3 { wanted } else { left };
             pieces.push((first.file.clone(), first.range.start..first.range.start + bytes));
             first.range.start += bytes;
             taken += bytes;

@@ -1,18 +1,40 @@
-//! Shares a saturated disk equally between flows of writes, by start-time fair queueing.
+//! Shares a saturated disk between flows of writes, by start-time fair queueing.
 //!
 //! Each flow has a position, which its writes move forward. `served` follows as the disk makes room. A writer waits
-//! while its flow is too far ahead of that. So a flow that needs less than an equal share never waits.
+//! while its flow is too far ahead of that. So a flow that needs less than its share never waits.
 
+use super::usage::Writer;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-/// Replicas that catch up count as this many topics. Their producers lose the same bytes with any share, but a smaller
-/// one leaves the partitions without a replica for longer.
-const CATCH_UP_SHARES: u64 = 2;
+/// Writes that share a part of the disk.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub enum Flow {
+    Producers(Arc<str>),
+    Followers(Arc<str>),
+    CatchUp,
+}
 
-/// A topic, or `None` for all replicas that catch up.
-pub type Flow = Option<Arc<str>>;
+impl Flow {
+    pub fn of(topic: &Arc<str>, writer: Writer<'_>) -> Flow {
+        match writer {
+            Writer::Producer { .. } => Flow::Producers(topic.clone()),
+            Writer::Follower => Flow::Followers(topic.clone()),
+            Writer::CatchUp => Flow::CatchUp,
+        }
+    }
+
+    fn shares(&self) -> u64 {
+        match self {
+            Flow::Producers(_) => 1,
+            // With three replicas they need two. With more than that, they never fall behind their own producers.
+            Flow::Followers(_) => 3,
+            // Producers lose the same bytes with any share, but a smaller one leaves partitions without a replica for longer.
+            Flow::CatchUp => 6,
+        }
+    }
+}
 
 /// The writers of one disk.
 #[derive(Default)]
@@ -37,7 +59,7 @@ struct Waiter {
 impl FairQueue {
     /// Counts a write. Returns what its writer has to wait for, if the flow was more than `lead` bytes ahead.
     pub fn admit(&mut self, flow: Flow, bytes: u64, lead: u64) -> Option<oneshot::Receiver<()>> {
-        let cost = if flow.is_some() { bytes } else { bytes / CATCH_UP_SHARES };
+        let cost = bytes / flow.shares();
         let position = self.positions.entry(flow).or_default();
         let start = self.served.max(*position);
         *position = start + cost;

@@ -6,12 +6,14 @@
 //! So logs report what they have appended, and one task for each dir writes that to the disk in short steps
 //! (`node/background/writeback.rs`). The time of the steps tells the disk's `rate`, from which the `backlog` gets its
 //! limits. If the backlog grows beyond them, the disk is saturated, and writers wait in a `fair_queue` after each
-//! write. Those three modules do no I/O. None of this makes a record durable: only a flush does.
+//! write, to keep the backlog at its `target`. Those modules do no I/O.
+//!
+//! None of this makes a record durable: only a flush does.
 
 mod backlog;
-mod chunk;
 mod fair_queue;
 mod rate;
+mod target;
 #[cfg(test)]
 mod tests;
 mod usage;
@@ -30,7 +32,7 @@ use ottla_system::locks::{Mutex, MutexGuard};
 use ottla_system::{Instant, max_dirty_bytes};
 use ottla_types::Timestamp;
 use ottla_types::rules::{Rule, is_switched_on};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
@@ -39,6 +41,8 @@ use tokio::time::timeout_at;
 /// The unit of all sizes here. In a simulation they shrink, so that its small records saturate disks.
 pub(crate) const KIB: u64 = if cfg!(simulation) { 1 } else { 1024 };
 
+/// A log reports its bytes once it has collected this many.
+const CHUNK_BYTES: u64 = 64 * KIB;
 /// A log that needs longer to fill a chunk is left to the kernel. Linux writes its bytes after 30 s, with few operations.
 const MAX_CHUNK_TIME_MS: u64 = 20_000;
 
@@ -49,8 +53,7 @@ const MAX_HOLD: Duration = Duration::from_secs(10);
 pub struct Writeback {
     /// No other lock is taken under this one.
     backlog: Mutex<Backlog<Weak<Segment>>>,
-    /// Copies of the backlog's values, so that most appends need no lock.
-    chunk: AtomicU64,
+    /// A copy of the backlog's state, so that most appends need no lock.
     is_saturated: AtomicBool,
     /// Notified when `next` may have changed.
     pub changed: Notify,
@@ -58,11 +61,9 @@ pub struct Writeback {
 
 impl Default for Writeback {
     fn default() -> Writeback {
-        let backlog = Backlog::new(Instant::now());
         Writeback {
-            chunk: backlog.chunk().into(),
             is_saturated: false.into(),
-            backlog: Mutex::new(backlog),
+            backlog: Mutex::new(Backlog::new(Instant::now())),
             changed: Notify::new(),
         }
     }
@@ -74,9 +75,9 @@ impl Writeback {
         self.change(|backlog| backlog.next(Instant::now()))
     }
 
-    /// Ends the step, of which the disk has got pieces of these sizes.
-    pub fn written(&self, sizes: &[u64]) {
-        self.change(|backlog| backlog.written(sizes, Instant::now()));
+    /// Ends the step, of which the disk has got this many bytes.
+    pub fn written(&self, bytes: u64) {
+        self.change(|backlog| backlog.written(bytes, Instant::now()));
     }
 
     /// Bytes that logs have reported, and that are not written yet.
@@ -97,27 +98,29 @@ impl Writeback {
     fn change<T>(&self, change: impl FnOnce(&mut Backlog<Weak<Segment>>) -> T) -> T {
         let mut backlog = self.backlog.lock();
         let result = change(&mut backlog);
-        self.chunk.store(backlog.chunk(), Relaxed);
         self.is_saturated.store(backlog.is_saturated(), Relaxed);
         result
     }
 }
 
 impl LogDirs {
-    /// Writes a step of this dir, and waits for the disk. Returns the bytes of each piece that no flush had written.
-    pub fn write_back(&self, dir: &Dir, step: &[Piece<Weak<Segment>>], now: Timestamp) -> Vec<u64> {
+    /// Writes a step of this dir, and waits for the disk. Returns its bytes, without those that a flush had written.
+    pub fn write_back(&self, dir: &Dir, step: &[Piece<Weak<Segment>>], now: Timestamp) -> u64 {
         if let Some(bytes) = max_dirty_bytes(dir.path()) {
             dir.writeback.backlog.lock().max_dirty_bytes = bytes;
         }
+        let begin_access = || dir.activity.begin(Access::Flush);
+        // Writers that are held wait for this step as for a flush.
+        let awaited = dir.writeback.is_saturated.load(Relaxed).then(begin_access);
         // The segments of deleted logs are gone.
         let pieces = step.iter();
         let pieces = Vec::from_iter(pieces.filter_map(|(segment, range)| Some((segment.upgrade()?, range))));
         pieces
             .iter()
             .for_each(|(segment, range)| segment.start_writeback(range));
-        let written = Vec::from_iter(pieces.iter().map(|(segment, range)| segment.write_back(range)));
+        let written = pieces.iter().map(|(segment, range)| segment.write_back(range)).sum();
         // A disk that completes steps is slow, and has not stalled.
-        drop(dir.activity.begin(Access::Flush));
+        drop(awaited.unwrap_or_else(begin_access));
         for (failed, _) in pieces.iter().filter(|(segment, _)| segment.has_failed_writeback()) {
             // The flush reports the failure, and notes that records may be lost.
             self.each(|HostedLog { log, .. }| {
@@ -155,12 +158,12 @@ pub(crate) struct Unreported {
 
 impl Unreported {
     /// Returns the bytes to report once they fill a chunk.
-    fn add(&mut self, bytes: u64, chunk: u64, now: Timestamp) -> Option<u64> {
+    fn add(&mut self, bytes: u64, now: Timestamp) -> Option<u64> {
         if self.bytes == 0 || now.abs_diff(self.since) > MAX_CHUNK_TIME_MS {
             (self.bytes, self.since) = (0, now);
         }
         self.bytes += bytes;
-        (self.bytes >= chunk).then(|| std::mem::take(&mut self.bytes))
+        (self.bytes >= CHUNK_BYTES).then(|| std::mem::take(&mut self.bytes))
     }
 }
 
@@ -182,7 +185,7 @@ impl Log {
         let Some(writeback) = self.writeback().filter(|_| is_switched_on(Rule::BoundUnwrittenBytes)) else {
             return;
         };
-        let Some(bytes) = tail.unreported.add(bytes, writeback.chunk.load(Relaxed), now) else {
+        let Some(bytes) = tail.unreported.add(bytes, now) else {
             return;
         };
         let (segment, range) = (Arc::downgrade(&tail.segment), tail.size - bytes..tail.size);

@@ -20,6 +20,7 @@ const FLOOD: u64 = 1_000 * MB;
 struct Disk(u64, Duration);
 
 const SMALL_VOLUME: Disk = Disk(30 * MB, Duration::from_micros(100));
+const FEW_OPERATIONS: Disk = Disk(30 * MB, Duration::from_millis(3));
 const HARD_DISK: Disk = Disk(150 * MB, Duration::from_millis(7));
 const FAST_DISK: Disk = Disk(2_000 * MB, Duration::from_micros(10));
 
@@ -53,8 +54,11 @@ struct World {
 impl World {
     fn new(disk: Disk) -> World {
         let now = Instant::now();
+        let mut backlog = Backlog::new(now);
+        // Machines with faster disks have more memory.
+        backlog.max_dirty_bytes = 4 * disk.0;
         World {
-            backlog: Backlog::new(now),
+            backlog,
             disk,
             producers: Vec::new(),
             logs: HashMap::new(),
@@ -96,7 +100,7 @@ impl World {
         (0..self.producers.len()).for_each(|index| self.produce(index));
         self.largest_backlog = self.largest_backlog.max(self.backlog.bytes());
         if let Some((sizes, _)) = self.step.take_if(|(_, end)| *end <= self.now) {
-            self.backlog.written(&sizes, self.now);
+            self.backlog.written(sizes.iter().sum(), self.now);
         }
         if self.step.is_none()
             && let Next::Write(pieces) = self.backlog.next(self.now)
@@ -123,7 +127,7 @@ impl World {
             producer.due -= producer.batch;
             producer.written += producer.batch;
             let date = (self.now - self.began).as_millis() as i64;
-            if let Some(bytes) = unreported.add(producer.batch, self.backlog.chunk(), date) {
+            if let Some(bytes) = unreported.add(producer.batch, date) {
                 self.backlog.add(id, (), *size - bytes..*size, self.now);
             }
             producer.turn = self
@@ -141,12 +145,12 @@ fn a_flood_gets_most_of_the_rate_of_any_disk() {
         ("small batches", SMALL_VOLUME, 100, 16_000, 0.9),
         ("large batches", SMALL_VOLUME, 100, MB, 0.95),
         ("many partitions", SMALL_VOLUME, 1_000, 16_000, 0.9),
-        ("slow operations", HARD_DISK, 100, 16_000, 0.75),
-        ("slow operations, many partitions", HARD_DISK, 300, 16_000, 0.75),
+        ("few operations", FEW_OPERATIONS, 100, 16_000, 0.8),
+        ("a hard disk", HARD_DISK, 100, 16_000, 0.6),
     ] {
         let mut world = World::new(disk).with("flood", partitions, batch, FLOOD);
-        world.run(40);
-        let reached = world.run(100)[0] * MB as f64 / disk.0 as f64;
+        world.run(10);
+        let reached = world.run(60)[0] * MB as f64 / disk.0 as f64;
         assert!((share..1.1).contains(&reached), "{case}: {reached}");
     }
 }
@@ -155,7 +159,8 @@ fn a_flood_gets_most_of_the_rate_of_any_disk() {
 fn the_backlog_of_a_flood_shrinks_to_a_fraction_of_a_second() {
     let mut world = World::new(SMALL_VOLUME).with("flood", 100, 16_000, FLOOD);
     world.run(6);
-    assert!(world.largest_backlog < 75 * MB, "{}", world.largest_backlog);
+    assert!(world.largest_backlog < 110 * MB, "{}", world.largest_backlog);
+    world.run(20);
     world.run(60);
     assert!(world.largest_backlog < 12 * MB, "{}", world.largest_backlog);
 }
@@ -183,7 +188,7 @@ fn only_those_who_want_more_than_an_equal_share_are_held() {
         .with("modest", 3, 10_000, 2 * MB)
         .with("rare and large", 1, 900_000, MB / 2)
         .with("quiet", 1, 100, 10_000);
-    world.run(10);
+    world.run(20);
     let rates = world.run(20);
     assert!((rates[0] / rates[1] - 1.0).abs() < 0.25, "{rates:?}");
     assert!(world.producers[2..].iter().all(|producer| producer.waits == 0));
@@ -202,30 +207,37 @@ fn many_modest_topics_that_together_saturate_the_disk_are_held() {
 }
 
 #[test]
-fn replicas_that_catch_up_get_twice_as_much_as_a_topic() {
-    let mut world = World::new(SMALL_VOLUME).with("t", 50, MB, FLOOD);
-    world = world.with("t", 50, MB, FLOOD).with("t", 1, MB, FLOOD);
-    world.producers[2].writer = Writer::CatchUp;
-    world.run(10);
+fn replicas_that_catch_up_go_before_followers_and_those_before_any_number_of_producers() {
+    let mut world = (0..22).fold(World::new(SMALL_VOLUME), |world, _| world.with("t", 1, MB / 4, FLOOD));
+    world.producers[0].writer = Writer::CatchUp;
+    world.producers[1].writer = Writer::Follower;
+    world.run(30);
     let rates = world.run(20);
-    assert!((17.0..22.0).contains(&rates[2]), "{rates:?}");
+    assert!(
+        (15.0..20.0).contains(&rates[0]) && (7.5..11.0).contains(&rates[1]),
+        "{rates:?}"
+    );
 }
 
 #[test]
-fn followers_go_before_the_producers_of_their_topic() {
+fn a_light_load_does_not_prolong_a_saturation() {
     let mut world = World::new(SMALL_VOLUME)
-        .with("t", 1, MB, 24 * MB)
-        .with("t", 1, MB, FLOOD);
-    world.producers[0].writer = Writer::Follower;
-    world.run(10);
-    let rates = world.run(20);
-    assert!(rates[0] > 23.5 && rates[1] > 4.0, "{rates:?}");
+        .with("flood", 9, MB, FLOOD)
+        .with("quiet", 1_000, 1_000, 2 * MB);
+    world.run(30);
+    for _ in 0..3 {
+        world.producers[0].rate = 0;
+        world.run(6);
+        world.producers[0].rate = FLOOD;
+        (0..20).for_each(|_| world.tick());
+    }
+    assert!(!world.backlog.is_saturated());
 }
 
 #[test]
 fn a_disk_does_not_rest_while_another_broker_holds_the_flood() {
     let mut world = World::new(SMALL_VOLUME).with("t", 1, MB, FLOOD);
-    world.run(10);
+    world.run(20);
     world.producers[0].rate = 25 * MB;
     world.run(5);
     world.run(30);
@@ -234,7 +246,12 @@ fn a_disk_does_not_rest_while_another_broker_holds_the_flood() {
 
 #[test]
 fn nobody_is_held_while_the_disk_keeps_up() {
-    for (disk, rate) in [(SMALL_VOLUME, 27 * MB), (HARD_DISK, 50 * MB), (FAST_DISK, FLOOD)] {
+    for (disk, rate) in [
+        (SMALL_VOLUME, 27 * MB),
+        (FEW_OPERATIONS, 20 * MB),
+        (HARD_DISK, 50 * MB),
+        (FAST_DISK, FLOOD),
+    ] {
         let mut world = World::new(disk).with("t", 100, 100_000, rate);
         world.run(60);
         assert_eq!(world.producers[0].waits, 0, "{rate}");
@@ -280,12 +297,12 @@ fn a_saturated_disk_names_who_writes_most_until_the_flood_ends() {
     let mut world = World::new(SMALL_VOLUME)
         .with("a", 1, 1_000, 3 * MB)
         .with("b", 9, MB, FLOOD);
-    world.run(15);
+    world.run(25);
     let saturation = world.backlog.saturation().unwrap();
     assert_eq!((&*saturation.topic, saturation.client_id.as_deref()), ("b", Some("b")));
     assert!((85..95).contains(&saturation.percent) && (28..=30).contains(&(saturation.bytes_per_second / MB)));
     world.producers[1].rate = 0;
-    world.run(12);
+    world.run(15);
     assert!(!world.backlog.is_saturated());
 }
 

@@ -1,5 +1,6 @@
 //! Counts what a saturated disk writes, and for whom.
 
+use ottla_system::Instant;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,19 +32,31 @@ pub struct Saturation {
     pub client_id: Option<String>,
 }
 
-/// Some seconds of work of a saturated disk.
-#[derive(Default)]
+/// Some seconds of a saturated disk.
 pub struct Period {
+    pub began: Instant,
+    /// What the disk has written, and for how long it has worked.
     pub bytes: u64,
-    pub pieces: u64,
-    pub time: Duration,
+    pub busy: Duration,
+    pub has_held_writers: bool,
     topics: BTreeMap<Arc<str>, u64>,
     clients: BTreeMap<(Arc<str>, String), u64>,
 }
 
 impl Period {
-    pub fn rate(&self) -> f64 {
-        self.bytes as f64 / self.time.as_secs_f64()
+    pub fn new(began: Instant) -> Period {
+        Period {
+            began,
+            bytes: 0,
+            busy: Duration::ZERO,
+            has_held_writers: false,
+            topics: BTreeMap::new(),
+            clients: BTreeMap::new(),
+        }
+    }
+
+    pub fn rate(&self, now: Instant) -> f64 {
+        self.bytes as f64 / (now - self.began).as_secs_f64()
     }
 
     pub fn count(&mut self, topic: &Arc<str>, writer: Writer<'_>, bytes: u64) {
@@ -55,12 +68,12 @@ impl Period {
     }
 
     /// `None` if nothing was appended.
-    pub fn summary(&self) -> Option<Saturation> {
+    pub fn summary(&self, now: Instant) -> Option<Saturation> {
         let (topic, bytes) = self.topics.iter().max_by_key(|(_, bytes)| **bytes)?;
         let clients = self.clients.iter().filter(|((of, _), _)| of == topic);
         let client = clients.max_by_key(|(_, bytes)| **bytes);
         Some(Saturation {
-            bytes_per_second: self.rate() as u64,
+            bytes_per_second: self.rate(now) as u64,
             topic: topic.clone(),
             percent: (bytes * 100).div_ceil(self.topics.values().sum::<u64>().max(1)) as u8,
             client_id: client.map(|((_, client_id), _)| client_id.clone()),
