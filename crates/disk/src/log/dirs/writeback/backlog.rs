@@ -1,17 +1,16 @@
 //! The unwritten bytes of one disk: when they are written, and when writers have to wait.
 //!
-//! The limits are counted in units. A unit is what the disk writes in a second, or `UNIT_PER_FILE` for each file in the
-//! backlog if that is more. It is at most two fifths of what the kernel would leave unwritten, so that it never takes over.
+//! The limits are counted in units. A unit is what the disk writes in a second, or half of the target if that is more.
+//! It is at most two fifths of what the kernel would leave unwritten, so that the kernel never takes over.
 //!
 //! | backlog | what happens |
 //! |---|---|
 //! | below 1 unit | Nothing. Bytes are written once they are `MAX_AGE` old. |
 //! | from 1 unit | Writeback runs until half of that is left. |
-//! | from 2 units, or from 1 for `MAX_BURST_TIME` | The disk is saturated. Writers keep the backlog at its `Target`. |
+//! | from 2 units, or from 1 for `MAX_BURST_TIME` | The disk is saturated. Writers keep the backlog at its target. |
 
 use super::fair_queue::{FairQueue, Flow};
 use super::rate::Rate;
-use super::target::Target;
 use super::usage::{Period, Saturation, Writer};
 use super::{KIB, MAX_HOLD};
 use ottla_system::Instant;
@@ -28,8 +27,10 @@ const STEPS_PER_SECOND: u64 = 20;
 const MAX_PIECES_PER_STEP: usize = 256;
 /// The limits never assume less than this rate, so that one slow step does not hold back a modest load.
 const MIN_RATE: u64 = 8 * 1024 * KIB;
-/// With smaller pieces, a disk may be short of operations although it could write many more bytes.
-const UNIT_PER_FILE: u64 = 512 * KIB;
+/// On a saturated disk, the flush of one file delays others by about this many steps.
+const MAX_STEPS_PER_FILE: u64 = 5;
+/// Linux writes all bytes at once that are 30 s old.
+const MAX_TARGET_STEPS: u64 = 10 * STEPS_PER_SECOND;
 /// For systems that do not tell their limit for unwritten bytes.
 const DEFAULT_MAX_DIRTY_BYTES: u64 = 1024 * 1024 * KIB;
 /// A disk that writes for this long without gaining on its backlog is the limit, even if other brokers hold its writers.
@@ -85,7 +86,6 @@ enum State {
 
 struct Saturated {
     writers: FairQueue,
-    target: Target,
     period: Period,
     /// The end and the summary of the last period in which the disk was the limit.
     last_limit: Instant,
@@ -131,7 +131,6 @@ impl<F: Clone> Backlog<F> {
         if self.bytes > limit {
             self.state = State::Saturated(Box::new(Saturated {
                 writers: FairQueue::default(),
-                target: Target::new(limit),
                 period: Period::new(now),
                 last_limit: now,
                 summary: None,
@@ -148,7 +147,7 @@ impl<F: Clone> Backlog<F> {
         bytes: u64,
         now: Instant,
     ) -> Option<oneshot::Receiver<()>> {
-        let lead = self.bytes_per_second(now) / STEPS_PER_SECOND;
+        let lead = self.step_bytes(now);
         // A disk that hangs must fill up, so that appends block and the broker notices the stall.
         let hangs = self.step_began.is_some_and(|began| now - began > MAX_HOLD);
         let saturated = self.saturated().filter(|_| !hangs)?;
@@ -166,8 +165,7 @@ impl<F: Clone> Backlog<F> {
             State::Writing { .. } if !is_due => self.state = State::Collecting,
             _ => {}
         }
-        let wanted = self.bytes_per_second(now) / STEPS_PER_SECOND;
-        let pieces = self.take(wanted, |since| is_due || now - since >= MAX_AGE);
+        let pieces = self.take(self.step_bytes(now), |since| is_due || now - since >= MAX_AGE);
         if !pieces.is_empty() {
             self.step_began = Some(now);
             if self.is_saturated() || (is_due && now < self.prompt_until) {
@@ -175,7 +173,7 @@ impl<F: Clone> Backlog<F> {
             }
             return Next::Write(pieces);
         }
-        self.make_room(0);
+        self.make_room(0, now);
         match self.saturated() {
             Some(saturated) if saturated.writers.has_waiters() => Next::Wait(Some(now + IDLE_INTERVAL)),
             Some(saturated) => Next::Wait(Some(saturated.period.began + PERIOD)),
@@ -193,7 +191,7 @@ impl<F: Clone> Backlog<F> {
         if bytes > 0 && !matches!(self.state, State::Collecting) {
             self.rate.add(bytes, time, now);
         }
-        self.make_room(bytes);
+        self.make_room(bytes, now);
         if let Some(saturated) = self.saturated() {
             saturated.period.bytes += bytes;
             saturated.period.busy += time;
@@ -201,7 +199,6 @@ impl<F: Clone> Backlog<F> {
     }
 
     fn end_period_if_due(&mut self, now: Instant) {
-        let limits = self.bytes_per_second(now) / 4..=2 * self.unit(now);
         let Some(saturated) = self
             .saturated()
             .filter(|saturated| now - saturated.period.began >= PERIOD)
@@ -211,9 +208,6 @@ impl<F: Clone> Backlog<F> {
         let period = std::mem::replace(&mut saturated.period, Period::new(now));
         let busy_share = period.busy.div_duration_f64(now - period.began);
         saturated.writers.forget_idle_flows();
-        if busy_share > 0.9 {
-            saturated.target.adjust(period.rate(now), limits);
-        }
         if busy_share > 0.5 && period.has_held_writers {
             (saturated.last_limit, saturated.summary) = (now, period.summary(now));
         } else if now - saturated.last_limit >= CALM_TIME {
@@ -255,10 +249,19 @@ impl<F: Clone> Backlog<F> {
             .max(MIN_RATE)
     }
 
-    fn unit(&self, now: Instant) -> u64 {
+    fn step_bytes(&self, now: Instant) -> u64 {
+        self.bytes_per_second(now) / STEPS_PER_SECOND
+    }
+
+    /// About a step for each file, so that the disk needs few operations.
+    fn target(&self, now: Instant) -> u64 {
+        let steps = (self.files.len() as u64).clamp(MAX_STEPS_PER_FILE, MAX_TARGET_STEPS);
         // Many files also have many bytes that they have not reported yet.
-        let for_files = (self.files.len() as u64 * UNIT_PER_FILE).min(self.max_dirty_bytes / 10 * 3);
-        self.bytes_per_second(now).max(for_files)
+        (steps * self.step_bytes(now)).min(self.max_dirty_bytes / 5 * 3)
+    }
+
+    fn unit(&self, now: Instant) -> u64 {
+        self.bytes_per_second(now).max(self.target(now) / 2)
     }
 
     fn is_due(&self, now: Instant) -> bool {
@@ -270,9 +273,14 @@ impl<F: Clone> Backlog<F> {
         self.bytes > threshold
     }
 
-    fn make_room(&mut self, written: u64) {
-        if let State::Saturated(saturated) = &mut self.state {
-            let room = saturated.target.bytes.saturating_sub(self.bytes);
+    fn make_room(&mut self, written: u64, now: Instant) {
+        if !self.is_saturated() {
+            return;
+        }
+        let longest = self.files.values().map(|file| length(&file.range)).max();
+        let room_in_files = (MAX_STEPS_PER_FILE * self.step_bytes(now)).saturating_sub(longest.unwrap_or(0));
+        let room = room_in_files.min(self.target(now).saturating_sub(self.bytes));
+        if let Some(saturated) = self.saturated() {
             saturated.writers.make_room(written, room);
         }
     }

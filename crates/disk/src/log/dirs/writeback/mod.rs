@@ -6,14 +6,13 @@
 //! So logs report what they have appended, and one task for each dir writes that to the disk in short steps
 //! (`node/background/writeback.rs`). The time of the steps tells the disk's `rate`, from which the `backlog` gets its
 //! limits. If the backlog grows beyond them, the disk is saturated, and writers wait in a `fair_queue` after each
-//! write, to keep the backlog at its `target`. Those modules do no I/O.
+//! write. Those modules do no I/O.
 //!
 //! None of this makes a record durable: only a flush does.
 
 mod backlog;
 mod fair_queue;
 mod rate;
-mod target;
 #[cfg(test)]
 mod tests;
 mod usage;

@@ -146,7 +146,9 @@ fn a_flood_gets_most_of_the_rate_of_any_disk() {
         ("large batches", SMALL_VOLUME, 100, MB, 0.95),
         ("many partitions", SMALL_VOLUME, 1_000, 16_000, 0.9),
         ("few operations", FEW_OPERATIONS, 100, 16_000, 0.8),
-        ("a hard disk", HARD_DISK, 100, 16_000, 0.6),
+        ("a hard disk", HARD_DISK, 100, 16_000, 0.75),
+        ("a hard disk with many partitions", HARD_DISK, 300, 16_000, 0.65),
+        ("a hard disk with large batches", HARD_DISK, 100, MB, 0.75),
     ] {
         let mut world = World::new(disk).with("flood", partitions, batch, FLOOD);
         world.run(10);
@@ -156,13 +158,18 @@ fn a_flood_gets_most_of_the_rate_of_any_disk() {
 }
 
 #[test]
-fn the_backlog_of_a_flood_shrinks_to_a_fraction_of_a_second() {
-    let mut world = World::new(SMALL_VOLUME).with("flood", 100, 16_000, FLOOD);
-    world.run(6);
-    assert!(world.largest_backlog < 110 * MB, "{}", world.largest_backlog);
-    world.run(20);
-    world.run(60);
-    assert!(world.largest_backlog < 12 * MB, "{}", world.largest_backlog);
+fn the_backlog_of_a_flood_shrinks_to_a_fraction_of_a_second_for_each_file() {
+    for (partitions, beside, limit) in [(1, 0, 12), (1, 10 * MB, 20), (10, 0, 20), (100, 0, 80)] {
+        let mut world = World::new(SMALL_VOLUME)
+            .with("flood", partitions, 16_000, FLOOD)
+            .with("beside", 100, 16_000, beside);
+        world.run(6);
+        assert!(world.largest_backlog < 110 * MB, "{}", world.largest_backlog);
+        world.run(10);
+        world.run(60);
+        let backlog = world.largest_backlog;
+        assert!(backlog < limit * MB, "{partitions}, {beside}: {backlog}");
+    }
 }
 
 #[test]
@@ -190,6 +197,7 @@ fn only_those_who_want_more_than_an_equal_share_are_held() {
         .with("quiet", 1, 100, 10_000);
     world.run(20);
     let rates = world.run(20);
+    // Room goes to whoever is there. So one who writes 60 times as much at once gets a little more.
     assert!((rates[0] / rates[1] - 1.0).abs() < 0.25, "{rates:?}");
     assert!(world.producers[2..].iter().all(|producer| producer.waits == 0));
 }
@@ -203,7 +211,7 @@ fn many_modest_topics_that_together_saturate_the_disk_are_held() {
     world.run(20);
     let rates = world.run(20);
     assert!(rates.iter().all(|rate| (0.5..0.7).contains(rate)), "{rates:?}");
-    assert!(world.largest_backlog < 60 * MB, "{}", world.largest_backlog);
+    assert!(world.largest_backlog < 90 * MB, "{}", world.largest_backlog);
 }
 
 #[test]
@@ -279,7 +287,7 @@ fn a_disk_that_gets_slower_is_noticed() {
     world.run(60);
     let rate = world.run(10)[0];
     assert!(
-        rate < 31.0 && world.largest_backlog < 12 * MB,
+        rate < 31.0 && world.largest_backlog < 160 * MB,
         "{rate}, {}",
         world.largest_backlog
     );

@@ -55,10 +55,6 @@ impl Period {
         }
     }
 
-    pub fn rate(&self, now: Instant) -> f64 {
-        self.bytes as f64 / (now - self.began).as_secs_f64()
-    }
-
     pub fn count(&mut self, topic: &Arc<str>, writer: Writer<'_>, bytes: u64) {
         count(&mut self.topics, topic.clone(), bytes);
         if let Writer::Producer { client_id } = writer {
@@ -73,7 +69,7 @@ impl Period {
         let clients = self.clients.iter().filter(|((of, _), _)| of == topic);
         let client = clients.max_by_key(|(_, bytes)| **bytes);
         Some(Saturation {
-            bytes_per_second: self.rate(now) as u64,
+            bytes_per_second: (self.bytes as f64 / (now - self.began).as_secs_f64()) as u64,
             topic: topic.clone(),
             percent: (bytes * 100).div_ceil(self.topics.values().sum::<u64>().max(1)) as u8,
             client_id: client.map(|((_, client_id), _)| client_id.clone()),
