@@ -31,7 +31,7 @@ impl Flow {
             // With three replicas they need two. With more than that, they never fall behind their own producers.
             Flow::Followers(_) => 3,
             // Producers lose the same bytes with any share, but a smaller one leaves partitions without a replica for longer.
-            Flow::CatchUp => 6,
+            Flow::CatchUp => 12,
         }
     }
 }

@@ -222,7 +222,7 @@ fn replicas_that_catch_up_go_before_followers_and_those_before_any_number_of_pro
     world.run(30);
     let rates = world.run(20);
     assert!(
-        (15.0..20.0).contains(&rates[0]) && (7.5..11.0).contains(&rates[1]),
+        (20.0..24.0).contains(&rates[0]) && (4.5..6.5).contains(&rates[1]),
         "{rates:?}"
     );
 }
