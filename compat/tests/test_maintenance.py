@@ -2,13 +2,15 @@
 
 import os
 import re
+import tempfile
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import psutil
 import pytest
 import requests
 
-from harness import Cluster, Node, free_port, run, wait_for_value, wait_until
+from harness import Cluster, Node, free_port, wait_for_value, wait_until
 from harness.batches import encode_batch
 from harness.disks import SlowDisk
 from harness.wire import Connection, encode_request
@@ -34,9 +36,10 @@ def counted(node, counter, work):
 
 
 @pytest.fixture
-def brokers(enter):
-    """Two brokers, each with a `disk` and an address for `http`."""
-    cluster = Cluster(2, settings=SETTINGS)
+def brokers(enter, request):
+    """Two brokers, each with a `disk` and an address for `http`. A parameter names the parent of their folder."""
+    folder = enter(tempfile.TemporaryDirectory(dir=getattr(request, "param", None)))
+    cluster = Cluster(2, settings=SETTINGS, dir=Path(folder))
     for broker in cluster.brokers:
         broker.disk = SlowDisk.of(broker)
         broker.http = broker.settings["ottla.http.listener"] = f"127.0.0.1:{free_port()}"
@@ -62,10 +65,9 @@ def test_a_flush_of_a_new_replica_does_not_stop_other_topics(file, brokers):
     assert one.partitions("moved")[0].isr_nodes == [1]
 
 
+@pytest.mark.parametrize("brokers", ["/var/tmp"], indirect=True, ids=["not in memory"])
 def test_a_read_from_the_disk_for_a_new_replica_does_not_stop_other_topics(brokers):
     one, two = brokers
-    if run("stat -f -c %T", one.data).stdout.strip() == "tmpfs":
-        pytest.skip("the files are always in memory")
     one.create_topic_on("other", "1:2")
     one.create_topic_on("moved", "1")
     one.write("moved", batch(900_000))
