@@ -644,11 +644,11 @@ impl Faults {
     async fn slow_down(&self, node: HostId) {
         let Some(life) = self.cluster.life(node) else { return };
         if random::once_in(2) {
-            let rate = 2_000 << random::below(5);
+            let (rate, time) = (2_000 << random::below(5), up_to(15_000));
             self.history
                 .note(format_args!("the disk of {node} writes {rate} bytes per second"));
-            *life.device.lock() = Some(Device::new(self.cluster.folder(node), rate));
-            sleep(up_to(15_000)).await;
+            *life.device.lock() = Some(Device::new(self.cluster.folder(node), rate, time));
+            sleep(time).await;
             *life.device.lock() = None;
             return;
         }

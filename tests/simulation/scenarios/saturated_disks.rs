@@ -30,7 +30,8 @@ async fn flood(stage: &Stage) {
     stage.let_lead(1).await;
     for broker in brokers() {
         let life = stage.cluster.life(*broker).expect("a broker that runs");
-        *life.device.lock() = Some(Device::new(stage.cluster.folder(*broker), BYTES_PER_SECOND));
+        let folder = stage.cluster.folder(*broker);
+        *life.device.lock() = Some(Device::new(folder, BYTES_PER_SECOND, Duration::from_secs(3_600)));
     }
     let time_limit = Duration::from_secs(BATCH_BYTES as u64 * BATCHES as u64 / BYTES_PER_SECOND).div_f64(0.85);
     let flooding = async {

@@ -22,17 +22,20 @@ pub struct Device {
     /// By inode: up to which position a file is written or in the queue.
     queued: BTreeMap<u64, u64>,
     idle_at: Instant,
+    /// From then on the disk is fast again, also for the bytes in its queue.
+    ends_at: Instant,
 }
 
 impl Device {
-    /// The files that are in the folder now count as written.
-    pub fn new(folder: PathBuf, bytes_per_second: u64) -> Device {
+    /// Limits the rate for this time. The files that are in the folder now count as written.
+    pub fn new(folder: PathBuf, bytes_per_second: u64, time: Duration) -> Device {
         let queued = log_files(&folder).iter().map(|file| (file.ino(), file.len())).collect();
         Device {
             folder,
             bytes_per_second,
             queued,
             idle_at: Instant::now(),
+            ends_at: Instant::now() + time,
         }
     }
 
@@ -41,7 +44,7 @@ impl Device {
         let bytes = up_to.saturating_sub(*queued);
         *queued = up_to.max(*queued).min(file.len());
         let time = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
-        self.idle_at = self.idle_at.max(Instant::now()) + time;
+        self.idle_at = (self.idle_at.max(Instant::now()) + time).min(self.ends_at);
     }
 }
 
