@@ -40,15 +40,16 @@ def ratios(reference, measured):
 
 
 def exceeded_limits(figures):
-    """The rows that are above their `max` or their `max_figure`. rows.toml explains both."""
+    """The rows that are outside their limits, which rows.toml explains. A text stands for a failed measurement."""
 
     def is_exceeded(row, sides):
-        figure = median(sides[-1])
-        if figure > row.get("max_figure", math.inf):
+        if isinstance(sides[-1][0], str):
             return True
-        return "max" in row and (median(ratios(*sides)) if len(sides) == 2 else figure) > row["max"]
+        factors = ratios(*sides) if len(sides) == 2 else []
+        is_within = row.get("min_figure", 0) <= median(sides[-1]) <= row.get("max_figure", math.inf)
+        return not is_within or median(factors or [0]) > row.get("max", math.inf)
 
-    limited = (name for name in figures if {"max", "max_figure"} & ROWS.get(name, {}).keys())
+    limited = (name for name in figures if {"max", "min_figure", "max_figure"} & ROWS.get(name, {}).keys())
     return [name for name in limited if is_exceeded(ROWS[name], list(figures[name]["sides"].values()))]
 
 

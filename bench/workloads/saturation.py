@@ -27,7 +27,7 @@ PARTITIONS = 100
 RECORD_BYTES = 1000
 PHASE = 40
 # A replica that has not caught up after this many phases is given up.
-MAX_PHASES = 12
+MAX_PHASES = 8
 
 
 def bench_disks(bench):
@@ -162,7 +162,8 @@ class Probes(contextlib.ExitStack):
     def stop(self):
         self.is_stopped = True
         for thread in self.threads:
-            thread.join()
+            # A commit never returns if the cluster has failed.
+            thread.join(timeout=10)
 
     def latencies(self, kind, since):
         ends = ((began, ended or now()) for began, ended in list(self.calls[kind]))
