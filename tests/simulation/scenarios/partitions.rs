@@ -265,6 +265,8 @@ async fn replaced_record(stage: &Stage) {
         return stage.history.wrong("everything was flushed that has changed");
     }
     disk::note_loss(3);
+    // This waits until it has left the ISR. Otherwise the dead process could be elected, and another replica would be read.
+    write(1, TIMEOUT).await;
     stage.cluster.start(3);
     stage.let_lead(3).await;
     stage.judge(partition).await;
