@@ -197,7 +197,7 @@ fn only_those_who_want_more_than_an_equal_share_are_held() {
         .with("quiet", 1, 100, 10_000);
     world.run(20);
     let rates = world.run(20);
-    // Room goes to whoever is there. So one who writes 60 times as much at once gets a little more.
+    // Free room goes to the first writer that asks, so the flood with 60 times larger batches gets a little more.
     assert!((rates[0] / rates[1] - 1.0).abs() < 0.25, "{rates:?}");
     assert!(world.producers[2..].iter().all(|producer| producer.waits == 0));
 }
