@@ -210,13 +210,15 @@ fn each_of_three_controllers_may_fail_and_no_topic_is_lost() {
 fn an_isolated_leader_is_replaced_but_still_answers_clients() {
     let mut cluster = Running::start();
     let leader = create(&mut cluster.client(1), "t");
+    // The leader may learn of the topic later than broker 1, and would never do so once it is isolated.
+    write(&mut cluster.client(leader), "first");
     cluster.tell(
         &format!("isolate {leader}"),
         &format!("Broker {leader} is isolated from the other nodes"),
     );
     let mut other = cluster.client(leader % 3 + 1);
     let next = partition_when(&mut other, |partition| ![leader, -1].contains(&partition.leader_id)).leader_id;
-    write(&mut cluster.client(next), "first");
+    write(&mut cluster.client(next), "second");
     let mut lonely = cluster.client(leader);
     assert_eq!(
         partition_when(&mut lonely, |_| true).leader_id,
