@@ -333,6 +333,7 @@ fn decision_modules_do_no_io() {
         let is_decision = [
             "crates/decisions",
             "crates/schemas",
+            "node/src/replication/machine",
             "registry/src/model",
             "registry/src/rest",
         ]
@@ -344,7 +345,7 @@ fn decision_modules_do_no_io() {
                 .any(|name| file.ends_with(format!("tier/src/{name}.rs")));
         let text = fs::read_to_string(&file).unwrap();
         for name in ["tokio::", "std::fs"] {
-            let asks = is_decision && text.contains(name);
+            let asks = is_decision && text.contains(name) && !file.ends_with("machine/tests.rs");
             assert!(!asks, "{}: {name} does not belong into a decision", file.display());
         }
     }

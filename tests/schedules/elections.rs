@@ -2,12 +2,12 @@
 //! switches the leader, and each replica learns of that at a different time. Records acknowledged with `acks=all` must
 //! survive, and both replicas must be identical in the end. A second model moves a partition with one replica to another broker.
 
-use crate::scene::{NOW, Scene, alone, follower_reads, led_by};
+use crate::scene::{NOW, Scene, alone, follower_reads, led_by, take_step};
 use bytes::Bytes;
 use ottla_decisions::metadata;
 use ottla_disk::log::{LogSettings, Proof};
 use ottla_messages::writer::Records;
-use ottla_node::replication::follower::{Diverging, Fetched};
+use ottla_node::replication::follower::{Diverging, Fetched, Step};
 use ottla_node::replication::partition::Partition;
 use ottla_records::compress::Compression;
 use ottla_records::{BatchBuilder, BatchSpec, batches};
@@ -169,7 +169,7 @@ async fn produce(replicas: &Replicas, may_be_alone: bool, value: u8, acknowledge
 /// Simulates one Fetch of a follower: reads from the leader of its epoch, then appends or truncates.
 fn fetch(own: &Partition, leader: &Partition, broker: i32) {
     let epoch = own.role().leader_epoch;
-    let Ok(progress) = own.follower_progress(epoch) else {
+    let Ok(progress) = take_step(own, epoch, &Step::LookUp) else {
         return;
     };
     let mut reading = follower_reads(broker, progress.end, epoch);
@@ -184,7 +184,7 @@ fn fetch(own: &Partition, leader: &Partition, broker: i32) {
             high_watermark: answer.high_watermark,
             is_leader_damaged: false,
         };
-        let _ = own.cut_diverging(epoch, theirs, NOW);
+        let _ = take_step(own, epoch, &Step::Cut(theirs));
         return;
     }
     let fetched = Fetched {
@@ -193,7 +193,7 @@ fn fetch(own: &Partition, leader: &Partition, broker: i32) {
         log_start: answer.log_start_offset,
         ..Fetched::default()
     };
-    let _ = own.append_fetched(epoch, &fetched, NOW);
+    let _ = take_step(own, epoch, &Step::Append(fetched));
 }
 
 fn bytes_of(records: Option<&Records>) -> Bytes {

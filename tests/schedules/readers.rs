@@ -2,13 +2,13 @@
 //! never see a record of an aborted transaction, and must get the latest committed record of each key, whatever happens
 //! to the segments meanwhile.
 
-use crate::scene::{NOW, Scene, TOPIC_ID, led_by, partition_with};
+use crate::scene::{NOW, Scene, TOPIC_ID, led_by, partition_with, take_step};
 use bytes::Bytes;
 use ottla_disk::log::{AppendOptions, Choice, CleanerLimits, CleanerThrottle, LogDirs, LogSettings};
 use ottla_disk::storage::file_pool::FilePool;
 use ottla_messages::fetch_response::PartitionData;
 use ottla_messages::writer::Records;
-use ottla_node::replication::follower::Fetched;
+use ottla_node::replication::follower::{Fetched, Range, Step};
 use ottla_node::replication::partition::{FetchIsolation, Partition, Quirks, ReadRequest};
 use ottla_node::replication::session::FetchPartition;
 use ottla_records::compress::Compression;
@@ -216,9 +216,7 @@ fn append_to_active(partition: &Partition, epoch: i32, number: i64, high_waterma
         log_start: 0,
         ..Fetched::default()
     };
-    partition
-        .append_fetched(epoch, &fetched, NOW)
-        .expect("it follows in this epoch");
+    take_step(partition, epoch, &Step::Append(fetched)).expect("it follows in this epoch");
 }
 
 /// Simulates a leader that dies before all of its records are committed. The next leader writes other records at the
@@ -227,7 +225,14 @@ fn follow(partition: &Partition) {
     let kept = TRANSACTIONS / 2;
     append(partition, 1, kept, STEP * kept);
     partition.follow_metadata(&led_by(2, 2));
-    partition.cut(2, STEP * kept, NOW).expect("it follows in this epoch");
+    let (range, skips_tier) = (
+        Range {
+            start: 0,
+            end: STEP * kept,
+        },
+        false,
+    );
+    take_step(partition, 2, &Step::Adjust { range, skips_tier }).expect("it follows in this epoch");
     for number in kept..TRANSACTIONS {
         append(partition, 2, number, STEP * (number + 1));
     }

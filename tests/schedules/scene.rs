@@ -3,8 +3,10 @@
 use ottla_decisions::metadata;
 use ottla_disk::log::{Log, LogLocation, LogSettings};
 use ottla_node::replication::brokers::Brokers;
+use ottla_node::replication::follower::{FollowerProgress, Step};
 use ottla_node::replication::partition::{FetchIsolation, Follower, Partition, Quirks, ReadRequest};
 use ottla_node::replication::session::FetchPartition;
+use ottla_records::validate::Rejection;
 use ottla_types::clock::ManualClock;
 use ottla_types::{Timestamp, Uuid};
 use std::path::{Path, PathBuf};
@@ -109,4 +111,9 @@ pub fn follower_reads(broker: i32, offset: i64, epoch: i32) -> ReadRequest {
         }),
         reports: true,
     }
+}
+
+/// Takes a step as a fetcher does.
+pub fn take_step(partition: &Partition, epoch: i32, step: &Step) -> Result<FollowerProgress, Rejection> {
+    partition.flush_before(partition.take_step(epoch, step, NOW)?, NOW)
 }

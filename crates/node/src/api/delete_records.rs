@@ -180,7 +180,7 @@ async fn wait_for_followers(
         Ok(Ok(lowest)) => (lowest, 0),
         Ok(Err(error)) => (-1, error.code()),
         Err(_) => (
-            partition.low_watermark().unwrap_or(-1),
+            partition.state().low_watermark().unwrap_or(-1),
             ErrorCode::RequestTimedOut.code(),
         ),
     };
@@ -194,7 +194,7 @@ fn find(partitions: &Partitions, image: &Image, topic: &str, index: i32) -> Resu
         return Err(ErrorCode::InvalidTopicException);
     }
     let partition = partitions.replicas.find(image, id, index)?;
-    partition.check_leadership(-1)?;
+    partition.role().check_leadership(-1)?;
     Ok(partition)
 }
 
@@ -221,7 +221,7 @@ fn delete_all(ReplicaManager { dirs, .. }: &ReplicaManager, deletions: &[Deletio
     let mut logs = Vec::new();
     let starts = Vec::from_iter(deletions.iter().map(|Deletion { partition, before, .. }| {
         // The leader may have changed while earlier partitions were handled.
-        partition.check_leadership(-1)?;
+        partition.role().check_leadership(-1)?;
         let start = partition.move_log_start(*before)?;
         let log = dirs.hosted(&partition.topic, partition.index);
         logs.push(log.ok_or(ErrorCode::KafkaStorageError)?);

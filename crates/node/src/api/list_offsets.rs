@@ -206,12 +206,12 @@ impl ClientView {
         let id = image.topic_id(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let partition = partitions.replicas.find(image, id, wanted.partition_index)?;
         let role = partition.role();
-        match partition.check_leadership(wanted.current_leader_epoch) {
+        match partition.role().check_leadership(wanted.current_leader_epoch) {
             Err(ErrorCode::NotLeaderOrFollower) if self.any_replica => {}
             checked => drop(checked?),
         }
         if self.upto != FetchIsolation::LogEnd {
-            partition.log_for_clients()?;
+            partition.state().log_for_clients()?;
         }
         let found = self
             .at(&partitions.limits.searches, partition.clone(), wanted.timestamp)
@@ -222,12 +222,17 @@ impl ClientView {
 
     /// The offset for a timestamp or for a special value.
     async fn at(&self, searches: &Semaphore, partition: Arc<Partition>, timestamp: i64) -> FoundOffset {
+        let log = partition.log();
+        let (at, is_tiered) = (|offset| Position::of(&log, offset), partition.tiered_log().is_some());
         match timestamp {
-            special::EARLIEST => Ok(Some(partition.earliest())),
-            special::EARLIEST_LOCAL => Ok(Some(partition.position_of(partition.log().local_start()))),
+            special::EARLIEST => Ok(Some(at(log.log_start()))),
+            special::EARLIEST_LOCAL => Ok(Some(at(log.local_start()))),
             special::LATEST => partition.latest(self.upto).map(Some),
-            special::LATEST_TIERED => Ok(partition.latest_tiered()),
-            special::EARLIEST_PENDING_UPLOAD => Ok(partition.earliest_pending_upload()),
+            special::LATEST_TIERED => {
+                let last = *partition.tier.last_offset.lock();
+                Ok(last.filter(|_| is_tiered).map(at))
+            }
+            special::EARLIEST_PENDING_UPLOAD => Ok(is_tiered.then(|| at(log.copied_end()))),
             _ => {
                 let upto = self.upto;
                 // The semaphore is never closed.

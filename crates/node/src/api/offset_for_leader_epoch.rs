@@ -86,7 +86,7 @@ fn find(
 ) -> Result<(LeaderEpoch, Offset), ErrorCode> {
     let id = image.topic_id(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let partition = partitions.replicas.find(image, id, asked.partition)?;
-    let role = partition.check_leadership(asked.current_leader_epoch)?;
-    let found = partition.epoch_end(asked.leader_epoch);
+    let role = partition.role().check_leadership(asked.current_leader_epoch)?;
+    let found = partition.log().epoch_end_offset(asked.leader_epoch).unwrap_or((-1, -1));
     partition.check_role(role).map(|()| found)
 }

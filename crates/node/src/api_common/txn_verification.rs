@@ -85,7 +85,7 @@ async fn ask(coordinators: &Coordination, image: &Image, writer: &Writer<'_>, wr
             first_sequence: written.first_sequence,
             own_epochs: writer.ability == ProducerSupport::Add,
         };
-        written.partition.begin_verification(&beginner, now)
+        written.partition.state().begin_verification(&beginner, now)
     };
     let begun: Vec<_> = written.iter().map(begin).collect();
     let mut topics: HashMap<&CompactString, Vec<PartitionId>> = HashMap::new();

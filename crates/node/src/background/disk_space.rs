@@ -90,7 +90,7 @@ fn hand_over(
         }
         manager.brokers.refused_by_disk.lock().remove(&replica);
         let is_due = is_full && manager.brokers.can_report_log_dirs() && !recent.contains_key(&replica);
-        if is_due && partition.is_some_and(|found| found.is_replaceable()) {
+        if is_due && partition.is_some_and(|found| found.state().is_replaceable()) {
             recent.insert(replica, Instant::now());
             manager.report_dir(replica, directory::LOST);
         }

@@ -110,7 +110,7 @@ async fn send(
 ) {
     let wanted = partitions.iter().filter_map(|&(topic_id, index)| {
         let partition = replica_manager.replicas.find_existing(topic_id, index).ok()?;
-        let proposal = partition.isr_proposal(broker_epoch)?;
+        let proposal = partition.state().isr_proposal(broker_epoch)?;
         Some(((topic_id, index), (partition, proposal)))
     });
     let asked: SentProposals = wanted.collect();

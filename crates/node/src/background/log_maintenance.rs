@@ -69,7 +69,7 @@ pub(crate) fn apply_retention(replica_manager: &ReplicaManager, now: Timestamp) 
 /// Lets followers and consumers learn that the log start offset has moved.
 pub(crate) fn wake_readers(replica_manager: &ReplicaManager, log: &Log) {
     if let Some(partition) = replica_manager.replicas.get(log.topic_id(), log.partition()) {
-        partition.wake_all();
+        partition.waiters.wake_all();
     }
 }
 

@@ -4,6 +4,7 @@
 
 use crate::quorum::observer::Published;
 use crate::replication::fetch_tags::repair_request;
+use crate::replication::machine::Event;
 use crate::replication::partition::Partition;
 use crate::replication::replica_manager::ReplicaManager;
 use bytes::Bytes;
@@ -18,12 +19,11 @@ use ottla_system::blocking::may_take_long;
 use ottla_system::spawn_blocking;
 use ottla_types::clock::{Uptime, milliseconds};
 use ottla_types::rules::{Rule, is_switched_on};
-use ottla_types::{ErrorCode, NodeId, Offset, PartitionId, Timestamp, Uuid};
+use ottla_types::{ErrorCode, NodeId, Offset, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -31,22 +31,10 @@ use tracing::{error, info, warn};
 
 /// Stands for remote storage among the sources of a repair.
 const REMOTE_STORAGE: NodeId = -1;
-/// Pause after the first failed attempt. It doubles with each further one.
-const FIRST_PAUSE_MS: i64 = 50;
-const MAX_PAUSE_MS: i64 = 2_000;
+/// How soon a replica is looked at again that requests do not find at the moment.
+const UNAVAILABLE_PAUSE_MS: i64 = 2_000;
 /// The time limit for one read. It is lower if followers would leave the ISR meanwhile.
 const MAX_READ_MS: i64 = 5_000;
-/// An attempt that has written this much in vain adds a millisecond, which doubles, too.
-const WASTED_BYTES_PER_MS: u64 = 1 << 20;
-
-/// The failed attempts for one log.
-struct Retry {
-    since: Uptime,
-    due: Uptime,
-    failures: u32,
-    /// Whether the last one was allowed to give records up.
-    was_loss_accepted: bool,
-}
 
 /// The other brokers during one round over the damaged logs.
 struct Peers {
@@ -85,11 +73,9 @@ pub async fn run(
     mut stop: watch::Receiver<bool>,
 ) {
     let brokers = &replica_manager.brokers;
-    let mut retries = BTreeMap::new();
     let repair = async {
         while is_switched_on(Rule::RepairDamage) {
-            repair_due(&replica_manager, &published, config(), &mut retries).await;
-            let due = retries.values().map(|retry| retry.due).min();
+            let due = repair_due(&replica_manager, &published, config()).await;
             tokio::select! {
                 () = brokers.repair_wanted.notified() => {}
                 () = sleep(brokers.now().until(due.unwrap_or_default())), if due.is_some() => {}
@@ -102,12 +88,12 @@ pub async fn run(
     }
 }
 
+/// Returns when the next attempt is due.
 async fn repair_due(
     replica_manager: &ReplicaManager,
     published: &Published,
     config: Arc<BrokerConfig>,
-    retries: &mut BTreeMap<(Uuid, PartitionId), Retry>,
-) {
+) -> Option<Uptime> {
     let brokers = &replica_manager.brokers;
     let replicas = &replica_manager.replicas;
     let timeout = milliseconds(MAX_READ_MS.min(brokers.max_lag_ms() / 4));
@@ -125,63 +111,34 @@ async fn repair_due(
             .partition(key.0, key.1)
             .is_none_or(|known| known.leader != brokers.own)
     });
+    let mut due = Vec::new();
     for key in damaged {
-        let now = brokers.now();
-        let partition = replicas.get(key.0, key.1);
-        let retry = retries.entry(key).or_insert(Retry {
-            since: now,
-            due: now,
-            failures: 0,
-            was_loss_accepted: false,
-        });
-        if let Some(partition) = &partition
-            && !partition.is_suspended()
-        {
-            let has_consent = !partition.repair.accepted_loss.lock().is_empty();
-            if std::mem::replace(&mut retry.was_loss_accepted, has_consent) == has_consent && retry.due > now {
-                continue;
-            }
-            let mut attempt = Attempt::new(partition, published.image(), &mut peers, brokers.date());
-            match attempt.run(brokers.own).await {
-                Ok(()) => partition.end_repair(),
-                Err(error) => {
-                    may_take_long(|| attempt.failed(&error, brokers.now() - retry.since > brokers.max_lag_ms()));
-                    let wasted_ms = (attempt.wasted_bytes / WASTED_BYTES_PER_MS) as i64;
-                    let shift = retry.failures.min(8);
-                    retry.due = brokers.now() + ((FIRST_PAUSE_MS << shift).min(MAX_PAUSE_MS) + (wasted_ms << shift));
-                    retry.failures = shift + 1;
-                    continue;
+        if let Some(partition) = replicas.get(key.0, key.1).filter(|partition| !partition.is_suspended()) {
+            let next_at = || partition.machine().repair().next_at();
+            if next_at().is_none_or(|at| at <= brokers.now()) {
+                let mut attempt = Attempt::new(&partition, published.image(), &mut peers, brokers.date());
+                match attempt.run(brokers.own).await {
+                    Ok(()) => partition.end_repair(),
+                    Err(error) => may_take_long(|| attempt.failed(&error)),
                 }
             }
+            due.extend(next_at());
         } else if image
             .topic_by_id(key.0)
             .is_some_and(|topic| replica_manager.dirs.get(&topic.name, key.1).is_some())
         {
             // Its disk has stalled, or requests do not find it yet.
-            retry.due = now + MAX_PAUSE_MS;
-            continue;
+            due.push(brokers.now() + UNAVAILABLE_PAUSE_MS);
         } else {
             brokers.to_repair.lock().remove(&key);
         }
-        retries.remove(&key);
     }
+    due.into_iter().min()
 }
 
 impl<'a> Attempt<'a> {
     fn new(partition: &'a Arc<Partition>, image: Arc<Image>, peers: &'a mut Peers, now: Timestamp) -> Attempt<'a> {
-        let log = partition.log();
-        let state = &partition.repair;
-        let accepted_loss = if !partition.is_elected() {
-            state.accepted_loss.lock().clear();
-            Vec::new()
-        } else if log.settings().unclean_leader_election
-            && partition.directory_on_record().is_some()
-            && state.is_overdue.load(Relaxed)
-        {
-            log.damaged_ranges()
-        } else {
-            state.accepted_loss.lock().clone()
-        };
+        let (log, accepted_loss) = partition.begin_repair();
         Attempt {
             partition,
             log,
@@ -244,7 +201,7 @@ impl<'a> Attempt<'a> {
             self.partition.index,
             end - 1
         );
-        self.partition.wake_all();
+        self.partition.waiters.wake_all();
         Ok(())
     }
 
@@ -287,14 +244,14 @@ impl<'a> Attempt<'a> {
         }
         if self.misses_remote_records() {
             may_take_long(|| self.log.degrade(Health::doubtful(self.log.log_start())))?;
-            self.partition.note_doubtful();
+            self.partition.brokers.damage_found.notify_one();
             return Err(io::Error::other("it begins again after the records in remote storage"));
         }
         if !has_source {
             return Err(self.no_source(damaged));
         }
         let mut repair = may_take_long(|| self.log.begin_repair(damaged..damaged + 1, self.now))?;
-        let checks_epochs = self.partition.has_others_in_sync() && self.accepted_loss.is_empty();
+        let checks_epochs = self.partition.state().has_others_in_sync() && self.accepted_loss.is_empty();
         while let Some(next) = self.next_offset(&repair).await {
             let mut has_grown = may_take_long(|| repair.take_own(checks_epochs))?;
             for other in others {
@@ -360,10 +317,9 @@ impl<'a> Attempt<'a> {
     /// Publishes the progress, and lets a stop interrupt the repair.
     async fn next_offset(&mut self, repair: &Repair) -> Option<Offset> {
         let mut rest = repair.rest();
+        let remaining_offsets = rest.end - rest.start;
         self.partition
-            .repair
-            .remaining_offsets
-            .store(rest.end - rest.start, Relaxed);
+            .notify(&self.partition.state(), Event::RepairProgressed { remaining_offsets });
         self.wasted_bytes = repair.written_bytes();
         tokio::task::yield_now().await;
         rest.next()
@@ -439,26 +395,24 @@ impl<'a> Attempt<'a> {
         ))
     }
 
-    fn failed(&self, error: &io::Error, is_overdue: bool) {
-        let partition = self.partition;
-        let log = &self.log;
-        let state = &self.partition.repair;
+    fn failed(&self, error: &io::Error) {
+        let (partition, log) = (self.partition, &self.log);
+        // This replica may have lost its log start offset, so that it misses records which were deleted on purpose.
+        if let Some(last) = log.damaged_ranges().pop()
+            && log.advance_log_start(self.deleted_below.min(last.end)).is_ok()
+        {
+            partition.waiters.wake_all();
+        }
         let out_of_reach = [ErrorCode::NetworkException, ErrorCode::TopicAuthorizationFailed];
         let awaited = self.errors.iter().find(|(_, error)| out_of_reach.contains(error));
-        state.awaited.store(awaited.map_or(-1, |(id, _)| *id), Relaxed);
-        state.remaining_offsets.store(0, Relaxed);
-        if (is_overdue || partition.directory_on_record().is_none()) && !state.is_overdue.swap(true, Relaxed) {
+        let is_overdue = || partition.machine().repair().is_overdue();
+        let was_overdue = is_overdue();
+        partition.fail_repair(awaited.map(|(id, _)| *id), self.wasted_bytes);
+        if is_overdue() && !was_overdue {
             error!(
                 "{}-{} cannot be repaired yet: {error}",
                 partition.topic, partition.index
             );
         }
-        // This replica may have lost its log start offset, so that it misses records which were deleted on purpose.
-        if let Some(last) = log.damaged_ranges().pop()
-            && log.advance_log_start(self.deleted_below.min(last.end)).is_ok()
-        {
-            partition.wake_all();
-        }
-        partition.step_aside_if_stuck();
     }
 }

@@ -17,7 +17,7 @@ impl NodeAccess {
     /// Empties the partitions that this broker leads. After an error, it can be tried again.
     pub async fn clear_topics(self) -> Result<(), ErrorCode> {
         let mut led = self.0.partitions.replicas.all();
-        led.retain(|partition| has_records(partition) && partition.check_leadership(-1).is_ok());
+        led.retain(|partition| has_records(partition) && partition.role().check_leadership(-1).is_ok());
         self.delete_records(&led).await?;
         // Only now, because the markers would show consumers the old records behind the transactions.
         let markers = Vec::from_iter(led.iter().flat_map(|partition| abort_markers(partition)));
@@ -59,7 +59,7 @@ impl NodeAccess {
             // Records with `acks=1` may not be committed yet.
             let end = partition.log().end_offset();
             while partition.log().high_watermark() < end {
-                partition.check_leadership(-1)?;
+                partition.role().check_leadership(-1)?;
                 tokio::time::sleep(REPLICATION_PAUSE).await;
             }
             if let Some(resets) = &self.0.process.resets {

@@ -115,7 +115,7 @@ impl Hanging {
             open.retain(|open| open.may_lack_marker);
         }
         self.partitions_of(&open)
-            .for_each(|partition| partition.hold_transactions(true));
+            .for_each(|partition| partition.state().log.hold_transactions(true));
         self.transactions.hold_back(!open.is_empty());
         if open.is_empty() {
             self.transactions.skip_endings();
@@ -152,11 +152,14 @@ impl Hanging {
                 };
                 held.iter()
                     .filter(|held| !stays(held))
-                    .for_each(|held| held.hold_transactions(false));
+                    .for_each(|held| held.state().log.hold_transactions(false));
                 self.transactions.hold_back(false);
             }
             if open.is_empty() {
-                return may_take_long(|| held.iter().for_each(|partition| partition.markers_are_complete()));
+                return may_take_long(|| {
+                    held.iter()
+                        .for_each(|partition| partition.state().log.markers_are_complete())
+                });
             }
             sleep(pause).await;
             pause = if waiting.is_empty() {
@@ -208,7 +211,7 @@ impl Hanging {
                 CheckOutcome::Pending
             };
         }
-        if partition.log_for_clients().is_err() {
+        if partition.state().log_for_clients().is_err() {
             // Another replica may have the marker, and records of the producer's next transaction after it.
             return CheckOutcome::TooEarly;
         }

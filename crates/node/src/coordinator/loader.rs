@@ -75,7 +75,7 @@ fn replay<R: Written>(
     read_bytes: u32,
     mut apply: impl FnMut(Offset, Event<'_, R>),
 ) -> Result<(), String> {
-    let Ok(log) = partition.log_for_clients() else {
+    let Ok(log) = partition.state().log_for_clients() else {
         return Err("its log lacks records, so it waits for the other replicas".into());
     };
     // A coordinator is loaded again after a write has failed. It must not act on that record unless it is stored now.
@@ -155,7 +155,7 @@ fn replay<R: Written>(
 
 /// The offset after the damage at this one. Fails if another replica may have these records.
 fn skip_damage(partition: &Partition, log: &Log, offset: Offset) -> Result<Offset, String> {
-    if partition.directory_on_record().is_none() {
+    if partition.state().directory.is_none() {
         return log.skip_damage(offset).map_err(|error| error.to_string());
     }
     partition.finds_damage(offset, 1);

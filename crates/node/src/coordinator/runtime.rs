@@ -121,7 +121,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         if shard.partition.is_suspended() {
             return Err(ErrorCode::NotCoordinator);
         }
-        let can_commit = shard.partition.has_enough_in_sync();
+        let can_commit = shard.partition.state().has_enough_in_sync();
         // Refused before the decision: if its records could not be appended, the coordinator would have to be loaded
         // again.
         if !can_commit && shard.lock().machine()?.needs_write(&command) {
@@ -208,7 +208,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
             shard.timers_changed.notify_one();
         }
         for shard in &shards {
-            while shard.partition.has_enough_in_sync() && !shard.lock().is_idle(self.clock.uptime()) {
+            while shard.partition.state().has_enough_in_sync() && !shard.lock().is_idle(self.clock.uptime()) {
                 tokio::time::sleep(REST).await;
             }
         }
@@ -294,7 +294,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
             if wait.is_zero() {
                 // Most timers write a record. If that is refused, the coordinator must be loaded again and cannot even
                 // answer reads.
-                if !shard.partition.has_enough_in_sync() {
+                if !shard.partition.state().has_enough_in_sync() {
                     tokio::time::sleep(UNTIL_IN_SYNC).await;
                 } else if !self.expire(&shard) {
                     tokio::time::sleep(REST).await;
@@ -363,7 +363,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         state.activate(machine);
         // The log may end with records of the previous leader that are not committed yet. They are applied, too, so
         // replies must wait for them.
-        if let Some(end) = shard.partition.uncommitted_end() {
+        if let Some(end) = shard.partition.state().uncommitted_end() {
             self.answer_once_committed(shard, &mut state, end, Vec::new());
         }
         self.execute_in_background(shard, &mut state, M::loaded);
@@ -520,7 +520,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         };
         let partition = &shard.partition;
         let bytes = batch.builder.finish(self.maker.compression);
-        let still_leads = || partition.check_leadership(shard.epoch()).is_ok();
+        let still_leads = || partition.role().check_leadership(shard.epoch()).is_ok();
         match partition.append_own(&bytes, &AppendOptions::coordinator(shard.epoch()), self.clock.now()) {
             Ok(None) => {
                 state.answer(batch.replies);

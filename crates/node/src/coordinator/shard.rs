@@ -118,7 +118,7 @@ impl<M: Machine> Shard<M> {
             // The sender is dropped when the coordinator is discarded.
             reply = pending => reply.unwrap_or(Err(ErrorCode::NotCoordinator)),
             // A thread that waits for the disk may hold the sender.
-            () = self.partition.until_suspended() => Err(ErrorCode::NotCoordinator),
+            () = self.partition.suspension.wait() => Err(ErrorCode::NotCoordinator),
         }
     }
 

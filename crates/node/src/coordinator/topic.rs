@@ -45,7 +45,7 @@ impl Host {
             // image must be at least as new as the one that made this broker the leader.
             image: self.published.newest(),
             config: (self.config)(),
-            is_writable: partition.has_enough_in_sync(),
+            is_writable: partition.state().has_enough_in_sync(),
             has_lost_records: log.has_lost_records(),
             power_failed_at: log.power_failed_at(),
         }

@@ -7,8 +7,7 @@
 //! works on its log.
 
 use crate::replication::fetch_tags::Question;
-use crate::replication::follower::flush::Unconfirmed;
-use crate::replication::follower::{Diverging, Fetched, FollowerProgress};
+use crate::replication::follower::{Diverging, Fetched, FollowerProgress, Readiness, Step};
 use crate::replication::partition::Writer;
 use ottla_messages::fetch_response::PartitionData;
 use ottla_messages::writer::Records;
@@ -56,57 +55,6 @@ pub enum NextAction {
     OutOfRange,
     /// Any other error. The partition is paused and tried again.
     Refused(ErrorCode),
-}
-
-/// Work on one log. `steps.rs` carries it out.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
-    /// Find out how far the log has come.
-    LookUp,
-    /// The normal case: append the records, if there are any, and take over the leader's high watermark.
-    Append(Fetched),
-    /// The logs diverge, so this one has to be truncated first.
-    Cut(Diverging),
-    /// The leader serves, so this replica drops its report, and can truncate records that are missing or damaged.
-    CopyAgain,
-    /// The leader does not serve yet, and wants to know whether this log has more than its own.
-    Compare(Question),
-    /// The leader has the requested offset only in remote storage.
-    Tiered,
-    /// Adjust the log to the leader's start and end. With `skips_tier`, a new replica does not copy what is in remote
-    /// storage (KIP-1023).
-    Adjust { range: Range, skips_tier: bool },
-    /// The rest of a lookup or an append.
-    Flush(Unconfirmed),
-}
-
-/// Log start offset and log end offset of the leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Range {
-    pub start: Offset,
-    pub end: Offset,
-}
-
-/// How to adjust the log to the range of the leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reset {
-    /// The leader's log ends before this one, so the rest is truncated.
-    CutTo(Offset),
-    /// The leader has deleted the records that would come next, so the log begins anew at this offset.
-    StartAt(Offset),
-    /// The leader's log contains the offset by now.
-    AskAgain,
-}
-
-impl Range {
-    /// What a follower whose log ends at `own_end` has to do after OFFSET_OUT_OF_RANGE.
-    pub fn reset(self, own_end: Offset) -> Reset {
-        match own_end {
-            _ if self.end < own_end => Reset::CutTo(self.end),
-            _ if self.start > own_end => Reset::StartAt(self.start),
-            _ => Reset::AskAgain,
-        }
-    }
 }
 
 /// One partition that is followed.
@@ -391,7 +339,9 @@ impl Followed {
                 has_all_tombstones: theirs.is_some_and(|log| log.has_all_tombstones),
                 has_last_batch: theirs.is_some_and(|log| log.has_last_batch),
             }),
-            ErrorCode::OffsetOutOfRange if asked.progress.is_to_be_cut || asked.progress.report.is_some() => {
+            ErrorCode::OffsetOutOfRange
+                if matches!(asked.progress.readiness, Readiness::ToBeCut | Readiness::Reports(_)) =>
+            {
                 Step::CopyAgain
             }
             ErrorCode::OffsetOutOfRange => return NextAction::OutOfRange,
@@ -471,14 +421,11 @@ mod tests {
 
     fn at(end: Offset) -> FollowerProgress {
         FollowerProgress {
-            awaits_replay: false,
             end,
-            is_to_be_cut: false,
-            is_start_unchecked: false,
             last_epoch: 3,
             log_start: 0,
             high_watermark: 5,
-            report: None,
+            readiness: Readiness::Ready,
         }
     }
 
@@ -600,7 +547,7 @@ mod tests {
             ..asked(10)
         };
         let mut damaged = asked(10);
-        damaged.progress.is_to_be_cut = true;
+        damaged.progress.readiness = Readiness::ToBeCut;
         for (case, asked, answer, expected) in [
             (
                 "nothing there, as it was asked for",
@@ -680,19 +627,6 @@ mod tests {
                 ..Fetched::default()
             };
             assert_eq!(read(answer), NextAction::Step(Step::Append(fetched)));
-        }
-    }
-
-    #[test]
-    fn after_offset_out_of_range_the_follower_continues_within_the_leaders_log() {
-        for (case, own_end, expected) in [
-            ("the leader has less", 31, Reset::CutTo(30)),
-            ("the leader has deleted what comes next", 19, Reset::StartAt(20)),
-            ("the leader has it by now", 30, Reset::AskAgain),
-            ("just in time", 20, Reset::AskAgain),
-        ] {
-            let range = Range { start: 20, end: 30 };
-            assert_eq!(range.reset(own_end), expected, "{case}");
         }
     }
 

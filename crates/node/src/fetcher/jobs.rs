@@ -3,9 +3,10 @@
 //! A quick step runs at once. Any other becomes a job (`replication/slow_work.rs`). Its partition is left out of the
 //! requests until the job has ended, and all others go on. The wait for a turn on a saturated disk is a job, too.
 
-use crate::fetcher::followed::{JobId, Key, RequestedPartition, Step};
+use crate::fetcher::followed::{JobId, Key, RequestedPartition};
+use crate::fetcher::steps::{Work, take_step};
 use crate::fetcher::{Assignment, FetcherContext};
-use crate::replication::follower::FollowerProgress;
+use crate::replication::follower::{FollowerProgress, Step};
 use crate::replication::partition::{Hold, Partition};
 use crate::replication::slow_work::Queue;
 use bytes::Bytes;
@@ -90,19 +91,21 @@ impl Jobs {
             if (is_idle || matches!(step, Step::LookUp)) && planned.plan.is_new_on(logs.around.node_id) {
                 return logs.settle(&ticket, Ok(FollowerProgress::EMPTY));
             }
-            return self.spawn(ticket, step, Queue::Creation, None);
+            return self.spawn(ticket, Work::Step(step), Queue::Creation, None);
         }
         let now = logs.around.clock.now();
         let try_quickly = |partition: &Partition| {
-            let done = step.try_quickly(partition, &asked, now)?;
-            Ok(done.map(|unconfirmed| (unconfirmed, logs.hold(&key, partition, &step))))
+            let next = partition
+                .is_quick(&step)
+                .then(|| take_step(partition, &asked, &step, now));
+            Ok(next.transpose()?.map(|next| (next, logs.hold(&key, partition, &step))))
         };
         match logs.with_partition(&key, try_quickly) {
-            Ok(Some((unconfirmed, hold))) => match unconfirmed.without_flush().filter(|_| hold.is_none()) {
+            Ok(Some((next, hold))) => match next.without_flush().filter(|_| hold.is_none()) {
                 Some(progress) => logs.settle(&ticket, Ok(progress)),
-                None => self.spawn(ticket, Step::Flush(unconfirmed), Queue::Awaited, hold),
+                None => self.spawn(ticket, Work::Flush(next), Queue::Awaited, hold),
             },
-            Ok(None) => self.spawn(ticket, step, Queue::Awaited, None),
+            Ok(None) => self.spawn(ticket, Work::Step(step), Queue::Awaited, None),
             Err(rejection) => logs.settle(&ticket, Err(rejection)),
         }
     }
@@ -126,7 +129,7 @@ impl Jobs {
     }
 
     /// `queue` is used if commits may wait for this replica. `hold` is from an append that came before this step.
-    fn spawn(&mut self, mut ticket: Ticket, mut step: Step, queue: Queue, hold: Option<Hold>) {
+    fn spawn(&mut self, mut ticket: Ticket, mut work: Work, queue: Queue, hold: Option<Hold>) {
         let logs = self.logs.clone();
         let mut followed = logs.post.followed.lock();
         let queue = if followed.is_awaited(&ticket.key) {
@@ -140,11 +143,11 @@ impl Jobs {
             return logs.settle(&ticket, Err(superseded()));
         }
         let memory = logs.around.job_memory[queue as usize].clone();
-        let kept = keep_records(&mut step, &memory);
+        let kept = keep_records(&mut work, &memory);
         let mut is_new = Some(self.new_jobs.subscribe());
         self.tasks.spawn(async move {
             let of_job = logs.clone();
-            let job = move || of_job.run_job(&ticket, &step);
+            let job = move || of_job.run_job(&ticket, &work);
             let done = logs.around.brokers.slow_work.run(queue, job).await;
             if let Err(size) = kept {
                 // Asking again is of no use until there is room.
@@ -168,7 +171,7 @@ impl Jobs {
 }
 
 impl FollowedLogs {
-    fn run_job(&self, ticket: &Ticket, step: &Step) -> Result<(FollowerProgress, Option<Hold>), Rejection> {
+    fn run_job(&self, ticket: &Ticket, work: &Work) -> Result<(FollowerProgress, Option<Hold>), Rejection> {
         self.with_partition(&ticket.key, |partition| {
             // The job may have waited for long. Any later step of the fetcher needs the claim that this one holds now.
             if !ticket
@@ -177,7 +180,10 @@ impl FollowedLogs {
             {
                 return Err(superseded());
             }
-            let progress = step.run(partition, &ticket.asked, self.around.clock.now())?;
+            let progress = work.run(partition, &ticket.asked, self.around.clock.now())?;
+            let Work::Step(step) = work else {
+                return Ok((progress, None));
+            };
             Ok((progress, self.hold(&ticket.key, partition, step)))
         })
     }
@@ -191,7 +197,7 @@ impl FollowedLogs {
                 .lock()
                 .note_saturation(key, self.around.clock.uptime())
         };
-        partition.hold(fetched.records.len(), writer)
+        partition.state().log.hold(fetched.records.len(), writer)
     }
 
     /// Runs `act` on a partition, whose log is created if it is only planned. A panic counts as an error of this
@@ -206,7 +212,7 @@ impl FollowedLogs {
             let partition = found.map_err(|error| Rejection::new(error, "this broker has no log for the partition"))?;
             // After a change of `num.replica.fetchers`, two fetchers know this log in the same leader epoch. The old one could
             // remove what the new one has copied. So it checks under the claim that it has not been replaced.
-            match partition.claim_for_fetcher() {
+            match partition.fetcher_claim.take() {
                 Some(_claim) if !self.post.is_retired.load(Ordering::Acquire) => act(&partition),
                 _ => Err(superseded()),
             }
@@ -250,11 +256,13 @@ impl FollowedLogs {
 
 /// Copies the records of a step, which would keep their whole response in memory. If jobs hold too many already, this one
 /// only prepares the log, and the leader sends the records again. The error is their size.
-fn keep_records(step: &mut Step, memory: &Arc<Semaphore>) -> Result<Option<OwnedSemaphorePermit>, u32> {
-    let Step::Append(fetched) = step else { return Ok(None) };
+fn keep_records(work: &mut Work, memory: &Arc<Semaphore>) -> Result<Option<OwnedSemaphorePermit>, u32> {
+    let Work::Step(Step::Append(fetched)) = work else {
+        return Ok(None);
+    };
     let size = fetched.records.len().min(super::job_memory()) as u32;
     let Ok(share) = memory.clone().try_acquire_many_owned(size) else {
-        *step = Step::LookUp;
+        *work = Work::Step(Step::LookUp);
         return Err(size);
     };
     fetched.records = Bytes::copy_from_slice(&fetched.records);

@@ -3,6 +3,7 @@
 use crate::fetcher::followed::{Key, RequestedPartition};
 use crate::fetcher::session::FetchContent;
 use crate::replication::fetch_tags::LogReport;
+use crate::replication::follower::Readiness;
 use compact_str::CompactString;
 use ottla_config::BrokerConfig;
 use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, ReplicaState};
@@ -96,8 +97,11 @@ const OUT_OF_RANGE: Offset = Offset::MAX;
 /// The entry for one partition. The fetch offset also tells the leader how far this replica has come.
 fn partition(index: PartitionId, asked: RequestedPartition, max_bytes: i32) -> FetchPartition {
     let RequestedPartition { leader_epoch, progress } = asked;
-    let is_unconfirmed = progress.is_to_be_cut || progress.is_start_unchecked || progress.report.is_some();
-    if is_unconfirmed || progress.awaits_replay {
+    if progress.readiness != Readiness::Ready {
+        let report = match progress.readiness {
+            Readiness::Reports(report) => report,
+            _ => LogReport::Unconfirmed,
+        };
         // If it requested the end of its log, this replica could join the ISR, be elected, and then bring back records
         // that must be truncated, or lack those before its start. After a report, it must first learn that the
         // leader serves, because it stays electable for a handover until then.
@@ -106,8 +110,12 @@ fn partition(index: PartitionId, asked: RequestedPartition, max_bytes: i32) -> F
             current_leader_epoch: leader_epoch,
             fetch_offset: OUT_OF_RANGE,
             // The leader then tells where this epoch ends. No other replica could repair records that have diverged.
-            last_fetched_epoch: if is_unconfirmed { -1 } else { progress.last_epoch },
-            ottla_follower_log: Some(progress.report.unwrap_or(LogReport::Unconfirmed).encode()),
+            last_fetched_epoch: if progress.readiness == Readiness::AwaitsReplay {
+                progress.last_epoch
+            } else {
+                -1
+            },
+            ottla_follower_log: Some(report.encode()),
             partition_max_bytes: max_bytes,
             ..FetchPartition::default()
         };
@@ -147,29 +155,32 @@ mod tests {
 
     #[test]
     fn a_replica_that_is_damaged_or_reports_claims_no_records_in_kafkas_fields() {
-        let empty = Some(LogReport::Empty { end: 7 });
-        let longer = Some(LogReport::Reaches {
+        let empty = LogReport::Empty { end: 7 };
+        let longer = LogReport::Reaches {
             end: 20,
             last_epoch: 2,
             has_leaders_records: true,
             overruled_offsets: 1,
-        });
-        for (is_to_be_cut, report, offset, epoch, sent) in [
-            (false, None, 7, 3, None),
-            (false, empty, OUT_OF_RANGE, -1, empty),
-            (false, longer, OUT_OF_RANGE, -1, longer),
-            (true, None, OUT_OF_RANGE, -1, Some(LogReport::Unconfirmed)),
-            (true, longer, OUT_OF_RANGE, -1, longer),
+        };
+        for (readiness, offset, epoch, sent) in [
+            (Readiness::Ready, 7, 3, None),
+            (Readiness::Reports(empty), OUT_OF_RANGE, -1, Some(empty)),
+            (Readiness::Reports(longer), OUT_OF_RANGE, -1, Some(longer)),
+            (Readiness::ToBeCut, OUT_OF_RANGE, -1, Some(LogReport::Unconfirmed)),
+            (
+                Readiness::StartUnchecked,
+                OUT_OF_RANGE,
+                -1,
+                Some(LogReport::Unconfirmed),
+            ),
+            (Readiness::AwaitsReplay, OUT_OF_RANGE, 3, Some(LogReport::Unconfirmed)),
         ] {
             let progress = FollowerProgress {
-                awaits_replay: false,
                 end: 7,
-                is_to_be_cut,
-                is_start_unchecked: false,
                 last_epoch: 3,
                 log_start: 0,
                 high_watermark: 5,
-                report,
+                readiness,
             };
             let asked = RequestedPartition {
                 leader_epoch: 4,

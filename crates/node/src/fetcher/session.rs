@@ -97,19 +97,16 @@ impl Session {
 mod tests {
     use super::*;
     use crate::replication::fetch_tags::LogReport;
-    use crate::replication::follower::FollowerProgress;
+    use crate::replication::follower::{FollowerProgress, Readiness};
     use ottla_types::Uuid;
 
     fn at(index: i32, end: i64) -> (Key, RequestedPartition) {
         let progress = FollowerProgress {
-            awaits_replay: false,
             end,
-            is_to_be_cut: false,
-            is_start_unchecked: false,
             last_epoch: 0,
             log_start: 0,
             high_watermark: 0,
-            report: None,
+            readiness: Readiness::Ready,
         };
         let leader_epoch = 0;
         ((Uuid::ONE, index), RequestedPartition { leader_epoch, progress })
@@ -157,9 +154,9 @@ mod tests {
         let mut session = Session::default();
         let (key, mut asked) = at(0, 5);
         session.begin(vec![(key, asked)]);
-        for report in [Some(LogReport::Unconfirmed), None] {
+        for readiness in [Readiness::Reports(LogReport::Unconfirmed), Readiness::Ready] {
             session.answered(7);
-            asked.progress.report = report;
+            asked.progress.readiness = readiness;
             assert_eq!(
                 session.continue_with(vec![(key, Some(asked))]).unwrap().ask,
                 [(key, asked)]

@@ -4,12 +4,12 @@
 //! work (`jobs.rs`) pauses only its partition. If the whole request fails, the fetcher pauses and begins a new fetch session.
 //! New partitions wait for the response to the current request (`replication/awaited_followers.rs`).
 
-use crate::fetcher::followed::{Key, NextAction, Range, RequestedPartition, Step, pause};
+use crate::fetcher::followed::{Key, NextAction, RequestedPartition, pause};
 use crate::fetcher::jobs::{FollowedLogs, Jobs};
 use crate::fetcher::requests::FollowerIdentity;
 use crate::fetcher::session::{FetchContent, Session};
 use crate::fetcher::{Assignment, FetcherContext, requests};
-use crate::replication::follower::FollowerProgress;
+use crate::replication::follower::{FollowerProgress, Range, Step};
 use crate::replication::foreign_followers::OWN_SUFFIX;
 use compact_str::CompactString;
 use ottla_client::peers::broker::RemoteBroker;
@@ -192,10 +192,13 @@ impl Fetcher {
         if let Some(theirs) = &data.ottla_leader_log
             && theirs.last_deleted_epoch >= 0
         {
+            let (start, last_deleted) = (theirs.start, theirs.last_deleted_epoch);
+            let (step, now) = (Step::ConfirmDeleted { start, last_deleted }, self.around.clock.now());
             // After an error, the next step fails, too.
-            let _ = self.jobs.logs.with_partition(&key, |partition| {
-                partition.confirm_deleted(asked.leader_epoch, theirs.start, theirs.last_deleted_epoch)
-            });
+            let _ = self
+                .jobs
+                .logs
+                .with_partition(&key, |partition| partition.take_step(asked.leader_epoch, &step, now));
         }
         let throttle = &self.around.brokers.throttles.follower;
         if let Some(records) = data.records.as_ref().filter(|_| throttle.concerns(key.0, key.1)) {

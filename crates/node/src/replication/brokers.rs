@@ -29,8 +29,7 @@ pub struct Brokers {
     pub own: NodeId,
     clock: SharedClock,
     active: RwLock<ActiveBrokers>,
-    /// The epochs of all registered brokers.
-    registered: Mutex<BTreeMap<NodeId, i64>>,
+    registered: Mutex<Arc<BTreeMap<NodeId, i64>>>,
     changes: AtomicUsize,
     /// `replica.lag.time.max.ms`. Until the first metadata is applied it is `i64::MAX`, so no follower counts as
     /// lagging.
@@ -171,17 +170,14 @@ impl Brokers {
         self.active.read()
     }
 
-    pub(crate) fn is_registered(&self, id: NodeId) -> bool {
-        self.epoch_of(id).is_some()
-    }
-
-    pub(crate) fn epoch_of(&self, id: NodeId) -> Option<i64> {
-        self.registered.lock().get(&id).copied()
+    /// The epochs of all registered brokers.
+    pub(crate) fn registered(&self) -> Arc<BTreeMap<NodeId, i64>> {
+        self.registered.lock().clone()
     }
 
     /// Updates the lists of brokers from new metadata.
     pub fn follow(&self, image: &Image) {
-        *self.registered.lock() = image.brokers().map(|broker| (broker.id, broker.epoch)).collect();
+        *self.registered.lock() = Arc::new(image.brokers().map(|broker| (broker.id, broker.epoch)).collect());
         let active = image.brokers().filter(|broker| broker.is_active());
         *self.active.write() = active.map(|broker| (broker.id, broker.epoch)).collect();
         self.changes.fetch_add(1, Ordering::Release);
@@ -206,6 +202,13 @@ impl Brokers {
     pub(crate) fn want_isr(&self, topic_id: Uuid, partition: PartitionId) {
         self.to_alter.lock().insert((topic_id, partition));
         self.isr_wanted.notify_one();
+    }
+
+    /// Notes that a log needs a repair. The task for that (`background/repair.rs`) is woken unless it knows of it.
+    pub(super) fn want_repair(&self, key: (Uuid, PartitionId)) {
+        if self.to_repair.lock().insert(key) {
+            self.repair_wanted.notify_one();
+        }
     }
 
     /// Returns the partitions with ISR proposals, and empties the list.

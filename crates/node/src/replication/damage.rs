@@ -1,9 +1,11 @@
-//! Notices damage in the log of a running replica, and hands it to `background/repair.rs`. The replica keeps its role.
+//! Notices damage in the log of a running replica, and tells its state machine (`machine/repair.rs`), which has
+//! `background/repair.rs` fetch the batches from other replicas. The replica keeps its role.
 //!
 //! A start checks little more than what was not flushed, and fetches send files without reading them. So a page that goes bad later shows
 //! in one of three ways: a batch header cannot be read, a client fetches the same offset again because it has found a wrong
 //! checksum or the response broke off, or the scrub gets there.
 
+use crate::replication::machine::{Event, FailedRepair, IsrEnd};
 use crate::replication::partition::{Partition, PartitionState};
 use ottla_disk::log::{Log, ReadError, Verified};
 use ottla_messages::fetch_response::{LeaderLog, PartitionData};
@@ -18,7 +20,6 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use tracing::warn;
 
 /// How many bytes of a repeated fetch have their checksums verified. Consumers fetch 1 MiB of a partition by default.
 const MAX_CHECKED: u32 = 8 << 20;
@@ -44,7 +45,7 @@ impl LastFetched {
 impl Partition {
     /// Reads about `max_bytes` at these offsets, and has any damage repaired.
     pub(crate) fn check(&self, offsets: Range<Offset>, max_bytes: u32) -> Result<Verified, ReadError> {
-        if self.skips_damage() {
+        if self.state().skips_damage() {
             return Ok(Verified {
                 next_offset: offsets.end,
                 bytes: 0,
@@ -52,38 +53,52 @@ impl Partition {
             });
         }
         let log = self.log();
-        let checks_epochs = self.has_others_in_sync();
+        let checks_epochs = self.state().has_others_in_sync();
         let verified = may_take_long(|| log.verify(offsets, max_bytes.min(MAX_CHECKED) as usize, checks_epochs));
-        self.request_repair(&log);
+        self.request_repair(&self.state());
         verified
     }
 
-    /// A coordinator without other replicas goes on with the records that it has.
-    fn skips_damage(&self) -> bool {
-        is_internal(&self.topic) && self.state().directory.is_none()
-    }
-
     /// Call this if the log may have met damage.
-    pub(super) fn request_repair(&self, log: &Log) {
-        if log.needs_repair() && self.brokers.to_repair.lock().insert((self.topic_id, self.index)) {
-            self.brokers.repair_wanted.notify_one();
+    pub(super) fn request_repair(&self, state: &PartitionState) {
+        if state.log.needs_repair() {
+            self.notify(state, Event::DamageFound);
         }
     }
 
-    /// Has the controller told that the log has become doubtful.
-    pub(crate) fn note_doubtful(&self) {
-        self.brokers.damage_found.notify_one();
+    /// Call this before an attempt to repair the log. Returns the log, and the offsets that may be given up.
+    pub(crate) fn begin_repair(&self) -> (Arc<Log>, Vec<Range<Offset>>) {
+        let state = self.state();
+        self.notify(&state, Event::RepairBegan(self.brokers.now()));
+        let is_unclean = state.log.settings().unclean_leader_election && state.directory.is_some();
+        let damaged = state.log.damaged_ranges();
+        (state.log.clone(), self.machine().loss_to_accept(is_unclean, damaged))
     }
 
-    /// Call this when a repair has succeeded.
+    /// Call this when the attempt has succeeded.
     pub(crate) fn end_repair(&self) {
-        self.repair.accepted_loss.lock().clear();
-        self.repair.is_overdue.store(false, Ordering::Relaxed);
-        self.repair.awaited.store(-1, Ordering::Relaxed);
+        let state = self.state();
+        self.notify(&state, Event::RepairSucceeded);
         self.brokers.to_repair.lock().remove(&(self.topic_id, self.index));
         // Further damage may have been found meanwhile.
-        self.request_repair(&self.log());
-        self.wake_all();
+        self.request_repair(&state);
+        drop(state);
+        self.waiters.wake_all();
+    }
+
+    /// Call this when it has failed. `awaited` is a broker that it could not reach.
+    pub(crate) fn fail_repair(&self, awaited: Option<NodeId>, wasted_bytes: u64) {
+        let state = self.state();
+        let failure = FailedRepair {
+            now: self.brokers.now(),
+            max_lag_ms: self.brokers.max_lag_ms(),
+            awaited,
+            wasted_bytes,
+            has_other_replicas: state.directory.is_some(),
+            needs_replay: state.log.needs_replay(),
+            isr_end: state.isr_end(),
+        };
+        self.notify(&state, Event::RepairFailed(failure));
     }
 
     /// The error code for a read that has failed. Clients retry it for as long as a repair is likely.
@@ -100,13 +115,13 @@ impl Partition {
         if !self.finds_damage(offset, 1)
             && matches!(error, ReadError::Io(_))
             && !log.is_damaged()
-            && !self.skips_damage()
+            && !self.state().skips_damage()
         {
             // The batches are intact, so a transaction index is not. After an error, it is only noticed again.
             let _ = may_take_long(|| log.request_replay(offset));
-            self.request_repair(&log);
+            self.request_repair(&self.state());
         }
-        let is_hopeless = self.state().directory.is_none() || self.repair.is_overdue.load(Ordering::Relaxed);
+        let is_hopeless = self.state().directory.is_none() || self.machine().repair().is_overdue();
         if log.needs_repair() && !is_hopeless {
             ErrorCode::KafkaStorageError
         } else {
@@ -165,7 +180,7 @@ impl Partition {
             log.header_at(offsets.end - 1)
                 .map_or(offsets.end, |last| last.next_offset())
         };
-        if self.has_others_in_sync()
+        if self.state().has_others_in_sync()
             && self
                 .check(offsets.start..end(), MAX_CHECKED)
                 .is_ok_and(|checked| checked.is_damaged)
@@ -196,50 +211,47 @@ impl Partition {
             ..PartitionData::default()
         }
     }
-
-    /// Call this after a repair has failed. Lets a follower lead if this leader can commit nothing any more, and the ISR has
-    /// all records that it can ever get.
-    pub(crate) fn step_aside_if_stuck(&self) {
-        let state = self.state();
-        let log = &state.log;
-        let end = state.log.end_offset();
-        let takes_no_writes = log.needs_replay() && self.repair.is_overdue.load(Ordering::Relaxed);
-        let is_stuck_at =
-            |offset: Offset| log.damage_in(offset..offset + 1).is_some() || (takes_no_writes && offset == end);
-        let leader = state
-            .leader
-            .as_ref()
-            .filter(|_| state.role.leads && self.brokers.can_report_log_dirs());
-        let reached = leader.and_then(|leader| leader.lock().common_end_of_isr());
-        if reached.is_some_and(is_stuck_at) && log.doubtful_from().is_none() && log.doubt_end() {
-            warn!(
-                "{}-{} cannot be repaired here, so another replica has to lead",
-                self.topic, self.index
-            );
-            self.brokers.damage_found.notify_one();
-        }
-    }
-
-    /// The log, for every reader that is not a follower.
-    pub(crate) fn log_for_clients(&self) -> Result<Arc<Log>, ErrorCode> {
-        let state = self.state();
-        let is_doubtful_follower = !state.role.leads && state.log.doubtful_from().is_some();
-        if is_doubtful_follower || state.awaits_replay() {
-            return Err(ErrorCode::NotLeaderOrFollower);
-        }
-        Ok(state.log.clone())
-    }
-
-    /// Whether the leader is another replica, or has followers in the ISR.
-    pub(crate) fn has_others_in_sync(&self) -> bool {
-        let state = self.state();
-        state.leader.as_ref().map_or(state.directory.is_some(), |leader| {
-            leader.lock().has_followers_in_sync()
-        })
-    }
 }
 
 impl PartitionState {
+    /// The log, for every reader that is not a follower.
+    pub fn log_for_clients(&self) -> Result<Arc<Log>, ErrorCode> {
+        let is_doubtful_follower = !self.role.leads && self.log.doubtful_from().is_some();
+        if is_doubtful_follower || self.awaits_replay() {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        Ok(self.log.clone())
+    }
+
+    /// Whether the leader is another replica, or has followers in the ISR.
+    pub fn has_others_in_sync(&self) -> bool {
+        let leader = self.leader.as_ref();
+        leader.map_or(self.directory.is_some(), |leader| leader.lock().has_followers_in_sync())
+    }
+
+    /// A coordinator without other replicas goes on with the records that it has.
+    fn skips_damage(&self) -> bool {
+        is_internal(self.log.topic()) && self.directory.is_none()
+    }
+
+    /// `None` if the followers in the ISR end at different offsets, or if this replica cannot make way for them.
+    fn isr_end(&self) -> Option<IsrEnd> {
+        let can_step_aside = self.brokers.can_report_log_dirs() && self.log.doubtful_from().is_none();
+        let end = self
+            .leader
+            .as_ref()
+            .filter(|_| can_step_aside)?
+            .lock()
+            .common_end_of_isr()?;
+        Some(if self.log.damage_in(end..end + 1).is_some() {
+            IsrEnd::AtDamage
+        } else if end == self.log.end_offset() {
+            IsrEnd::AtLogEnd
+        } else {
+            IsrEnd::Elsewhere
+        })
+    }
+
     pub(super) fn accepts_writes(&self) -> bool {
         self.role.leads && !self.awaits_replay()
     }
@@ -326,7 +338,7 @@ mod tests {
             .fetched(&fetch, 3, &brokers.active(), brokers.now())
             .unwrap();
         drop(state);
-        partition.step_aside_if_stuck();
+        partition.fail_repair(None, 0);
     }
 
     #[test]
@@ -418,9 +430,9 @@ mod tests {
     fn consumers_cannot_read_from_a_follower_that_lacks_records() {
         let (_folder, partition) = partition();
         partition.follow_metadata(&metadata::Partition::new(0, vec![2, 1], vec![Uuid::ONE; 2], vec![2]));
-        assert!(partition.log_for_clients().is_ok());
+        assert!(partition.state().log_for_clients().is_ok());
         partition.log().doubt_end();
-        assert!(partition.log_for_clients().is_err());
+        assert!(partition.state().log_for_clients().is_err());
     }
 
     #[test]

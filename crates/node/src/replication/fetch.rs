@@ -229,7 +229,7 @@ impl FetchReader<'_> {
                 Ok(partition) => {
                     // Subscribe before reading, so that a change in between is not missed.
                     let counted = (self.min_bytes > 1).then(|| Counted::from_now(&partition.log(), request.upto));
-                    entry.subscription = subscribe(partition.waiters(request.upto), counted);
+                    entry.subscription = subscribe(partition.waiters.of(request.upto), counted);
                     (
                         self.read_partition(&partition, &request, &mut set.prefetch, read),
                         Some(partition),
@@ -249,9 +249,9 @@ impl FetchReader<'_> {
             && request
                 .follower
                 .zip(partition.as_ref())
-                .is_some_and(|(follower, partition)| partition.is_catching_up(follower.id));
+                .is_some_and(|(follower, partition)| partition.state().is_catching_up(follower.id));
         if !entry.must_be_sent(&answer) {
-            return partition.is_none_or(|partition| partition.try_idle(&request, &answer, &set.activity));
+            return partition.is_none_or(|partition| partition.state().try_idle(&request, &answer, &set.activity));
         }
         read.is_final |= answer.error_code != 0 || answer.diverging_epoch.end_offset >= 0;
         read.is_final |= answer.preferred_read_replica >= 0 || read.bytes >= self.min_bytes;
@@ -283,13 +283,15 @@ impl FetchReader<'_> {
         prefetch: &mut Prefetch,
         read: &mut Read,
     ) -> Result<PartitionData, ErrorCode> {
-        if partition.is_closed() {
+        if partition.waiters.is_closed() {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         let offset = request.wanted.offset;
         // A consumer that should read from a closer replica gets its id and no records (KIP-392).
         if let Some(rack) = &self.mode.rack
-            && let Some(closer) = partition.preferred_replica(offset, |broker| self.view.is_in_rack(broker, rack))
+            && let Some(closer) = partition
+                .state()
+                .preferred_replica(offset, |broker| self.view.is_in_rack(broker, rack))
         {
             return Ok(PartitionData {
                 preferred_read_replica: closer,

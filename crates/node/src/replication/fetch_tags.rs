@@ -2,7 +2,7 @@
 //!
 //! An ordinary fetch has neither. Kafka skips them, so its own fields must be safe without them:
 //!
-//! - A follower's `LogReport` counts only in a comparison of logs (`log_comparison.rs`). Its fetch has an offset that
+//! - A follower's `LogReport` counts only in a comparison of logs (`machine/answer.rs`). Its fetch has an offset that
 //!   is out of range, so no leader that serves takes the follower into the ISR for it.
 //! - A leader's `LeaderLog` has a `Question`, which Kafka's followers see as NOT_LEADER_OR_FOLLOWER. Or it has facts that
 //!   spare a follower from fetching records again.

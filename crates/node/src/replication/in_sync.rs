@@ -6,7 +6,6 @@
 use crate::replication::leader::{FollowerFetch, IsrProposal, IsrSettings, Leader, SessionActivity};
 use crate::replication::partition::{Partition, PartitionState, ReadRequest};
 use ottla_decisions::metadata;
-use ottla_disk::log::LogSettings;
 use ottla_messages::fetch_response::PartitionData;
 use ottla_records::validate::Rejection;
 use ottla_system::locks::Mutex;
@@ -22,14 +21,6 @@ pub struct Uncommitted {
     leads_since: LeaderEpoch,
 }
 
-impl PartitionState {
-    /// The wait for records that end at `end`. Returns `None` if the partition has no other replicas.
-    pub(super) fn uncommitted(&self, end: Offset) -> Option<Uncommitted> {
-        let leads_since = self.leads_since;
-        self.leader.is_some().then_some(Uncommitted { end, leads_since })
-    }
-}
-
 /// What must be reported after the locks are released.
 #[derive(Default)]
 struct Notifications {
@@ -42,115 +33,12 @@ struct Notifications {
 }
 
 impl Partition {
-    /// The current limits for the ISR. They are looked up for each use, so that changed configs take effect at once.
-    fn isr_settings(&self, settings: &LogSettings) -> IsrSettings {
-        IsrSettings {
-            max_lag_ms: self.brokers.max_lag_ms(),
-            min_isr: settings.min_insync_replicas,
-            elr_enabled: self.brokers.elr_enabled(),
-        }
-    }
-
-    /// Refuses an append with acks=all if the ISR is smaller than `min.insync.replicas`. The message is worded as in
-    /// Kafka.
-    pub(super) fn check_enough_in_sync(&self, state: &PartitionState) -> Result<(), Rejection> {
-        let Some(leader) = &state.leader else { return Ok(()) };
-        let checked = leader
-            .lock()
-            .check_enough_in_sync(self.isr_settings(&state.log.settings()));
-        checked.map_err(|few| {
-            let isr: Vec<String> = few.isr.iter().map(NodeId::to_string).collect();
-            let message = format!(
-                "The size of the current ISR : {} is insufficient to satisfy the min.isr requirement of {} for partition {}-{}, \
-                 live replica(s) broker.id are : Set({})",
-                few.isr.len(),
-                few.needed,
-                self.topic,
-                self.index,
-                isr.join(", "),
-            );
-            Rejection::new(ErrorCode::NotEnoughReplicas, message)
-        })
-    }
-
-    /// Whether the partition has enough in-sync replicas for an append with acks=all.
-    pub(crate) fn has_enough_in_sync(&self) -> bool {
-        self.check_enough_in_sync(&self.state()).is_ok()
-    }
-
-    /// Whether this broker leads, and the ISR would be large enough without it.
-    pub(crate) fn is_replaceable(&self) -> bool {
-        let state = self.state();
-        state.role.leads
-            && state.leader.as_ref().map(Mutex::lock).is_some_and(|leader| {
-                let in_sync = leader.follower_ids().filter(|id| leader.is_in_sync(*id));
-                in_sync.count() >= state.log.settings().min_insync_replicas.max(1)
-            })
-    }
-
-    /// Marks records up to `end` as written on this broker. Returns whether the high watermark may have moved.
-    pub(super) fn commit(&self, state: &PartitionState, end: Offset) -> bool {
-        match &state.leader {
-            // A partition with one replica commits its records immediately.
-            None => {
-                state.log.advance_high_watermark(end);
-                true
-            }
-            Some(leader) => {
-                let mut leader = leader.lock();
-                leader.appended(end);
-                self.advance(state, &leader)
-            }
-        }
-    }
-
-    /// Moves the high watermark forward if all in-sync replicas have the records. The leader's state stays locked, so
-    /// that no replica with fewer records can join the ISR in between.
-    pub(super) fn advance(&self, state: &PartitionState, leader: &Leader) -> bool {
-        let before = state.log.high_watermark();
-        if !state.role.leads || !leader.is_at_rest(before) {
-            self.check_later();
-        }
-        if !state.role.leads {
-            return false;
-        }
-        let limits = self.isr_settings(&state.log.settings());
-        let committed = leader.committed(limits, &self.brokers.active(), self.brokers.now());
-        let Some(to) = committed.filter(|to| *to > before) else {
-            return false;
-        };
-        leader.check_committed(to);
-        state.log.advance_high_watermark(to) > before
-    }
-
-    /// Includes this partition in the next check for followers that lag.
-    fn check_later(&self) {
-        if !self.awaits_check.swap(true, Ordering::AcqRel) {
-            self.brokers.to_check.lock().insert((self.topic_id, self.index));
-        }
-    }
-
-    /// Whether repeating a read would give the same `answer` and change nothing, until its waiters are woken. If so, a
-    /// follower counts as caught up for as long as its session goes on.
-    pub(super) fn try_idle(&self, request: &ReadRequest, answer: &PartitionData, session: &SessionActivity) -> bool {
-        let state = self.state();
-        let offset = request.wanted.offset;
-        if offset < request.upto.offset_in(&state.log) || state.log.doubtful_from().is_some() {
-            return false;
-        }
-        let Some(follower) = request.follower else { return true };
-        let fetch = follower.fetching(&request.wanted);
-        // A commit does not wake followers, because it would not end their wait.
-        let leader = state.leader.as_ref().filter(|_| answer.high_watermark >= offset);
-        leader.is_some_and(|leader| leader.lock().try_idle(&fetch, &self.brokers.active(), session))
-    }
-
     /// Call this when a follower removes this partition from a session. It may be idle in another one by now.
     pub(crate) fn end_idle(&self, follower: NodeId) {
         if let Some(leader) = &self.state().leader {
             leader.lock().end_idle(follower);
         }
-        self.followers_waiting.wake();
+        self.waiters.appended.wake();
     }
 
     /// Updates the leader's state, moves the high watermark if possible, and notifies waiting tasks.
@@ -163,52 +51,27 @@ impl Partition {
         let leader = state.leader.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
         let mut leader = leader.lock();
         let notifications = learn(&state, &mut leader)?;
-        let committed = self.advance(&state, &leader);
+        let committed = state.advance(&leader);
         drop(leader);
         if committed && is_switched_on(Rule::WakeAfterCommit) {
-            self.waiters.wake_for_records(&state.log);
+            self.waiters.committed.wake_for_records(&state.log);
         }
         drop(state);
         if notifications.isr_wanted {
             self.brokers.want_isr(self.topic_id, self.index);
         }
         if notifications.cut {
-            self.waiters.wake();
+            self.waiters.committed.wake();
         }
         if notifications.ends_idle {
-            self.followers_waiting.wake();
+            self.waiters.appended.wake();
         }
         Ok(())
-    }
-
-    /// Refuses a fetch by a broker that has no replica of this partition, with Kafka's errors. If the request names a
-    /// leader epoch, this broker's metadata may be outdated.
-    pub(super) fn check_follower(&self, id: NodeId, named: LeaderEpoch) -> Result<(), ErrorCode> {
-        let state = self.state();
-        match state.leader.as_ref().map(Mutex::lock) {
-            Some(leader) if leader.has_follower(id) => Ok(()),
-            _ if named >= 0 => Err(ErrorCode::UnknownLeaderEpoch),
-            _ => Err(ErrorCode::NotLeaderOrFollower),
-        }
     }
 
     /// Whether the leader's replication throttle applies to this partition.
     pub(crate) fn is_throttled(&self) -> bool {
         self.brokers.throttles.leader.concerns(self.topic_id, self.index)
-    }
-
-    /// Whether the throttle currently withholds records from this follower.
-    pub(super) fn is_held_back(&self, follower: NodeId) -> bool {
-        let is_exceeded = |now| self.brokers.throttles.leader.free_at(now) > now;
-        self.is_throttled() && is_exceeded(self.brokers.now()) && self.is_catching_up(follower)
-    }
-
-    /// Whether no commit waits for this follower.
-    pub(super) fn is_catching_up(&self, follower: NodeId) -> bool {
-        let state = self.state();
-        let limits = self.isr_settings(&state.log.settings());
-        let leader = state.leader.as_ref().map(Mutex::lock);
-        leader.is_some_and(|leader| !leader.awaits(follower, limits, &self.brokers.active(), self.brokers.now()))
     }
 
     /// Notes that a follower has all records below the offset that it fetches. `end` is the log end offset before the
@@ -239,13 +102,12 @@ impl Partition {
             let high_watermark = state.log.high_watermark();
             // If it were elected before the response has moved its log start offset, deleted records would return.
             let has_deleted_records = || (0..state.log.log_start()).contains(&fetch.log_start);
-            let is_too_new =
-                || leader.is_too_new(fetch.id, self.isr_settings(&state.log.settings()), self.brokers.now());
+            let is_too_new = || leader.is_too_new(fetch.id, state.isr_settings(), self.brokers.now());
             let may_join = !leader.is_in_sync(fetch.id) && !has_deleted_records() && !is_too_new();
             // If this log is damaged, the follower is not to blame.
             let may_be_stuck = is_repeated && !state.log.is_damaged();
             let isr_wanted = (is_first && leader.expel(fetch, high_watermark))
-                || (may_be_stuck && self.expel_stuck(state, leader, fetch))
+                || (may_be_stuck && state.expel_stuck(leader, fetch))
                 || (may_join && leader.expand(fetch.id, high_watermark, &self.brokers.active()));
             Ok(Notifications {
                 isr_wanted,
@@ -256,72 +118,27 @@ impl Partition {
         Ok(is_repeated)
     }
 
-    fn expel_stuck(&self, state: &PartitionState, leader: &mut Leader, fetch: &FollowerFetch) -> bool {
-        let (limits, now) = (self.isr_settings(&state.log.settings()), self.brokers.now());
-        let mut last_stuck = self.brokers.last_stuck.lock();
-        let is_stuck = leader.expel_stuck(fetch, limits, last_stuck.get(&fetch.id).copied(), now);
-        last_stuck.extend(is_stuck.then_some((fetch.id, now)));
-        is_stuck
-    }
-
     /// Waits until no replica on a live broker has records below `before`. Returns the lowest log start offset.
     pub(crate) async fn deleted_everywhere(&self, before: Offset) -> Result<Offset, ErrorCode> {
-        loop {
-            let waiting = self.waiters.wait();
-            let lowest = self.low_watermark()?;
-            if lowest >= before {
-                return Ok(lowest);
-            }
-            waiting.woken().await;
-        }
-    }
-
-    /// The lowest log start offset of all replicas on live brokers.
-    pub fn low_watermark(&self) -> Result<Offset, ErrorCode> {
-        let state = self.state();
-        if !state.role.leads {
-            return Err(ErrorCode::NotLeaderOrFollower);
-        }
-        let own = state.log.log_start();
-        let leader = state.leader.as_ref();
-        Ok(leader.map_or(own, |leader| leader.lock().low_watermark(own, &self.brokers.active())))
-    }
-
-    /// Whether ListOffsets may return the latest offset. After an election the high watermark can be far behind, so the
-    /// offset is unknown until the high watermark has reached the start of the new leader epoch.
-    pub(super) fn knows_latest(&self) -> bool {
-        let state = self.state();
-        let leader = state.leader.as_ref();
-        leader.is_none_or(|leader| leader.lock().epoch_start() <= state.log.high_watermark())
-    }
-
-    /// The follower from which a consumer should fetch (KIP-392), if this broker leads and is not close to the
-    /// consumer.
-    pub(crate) fn preferred_replica(&self, offset: Offset, is_close: impl Fn(NodeId) -> bool) -> Option<NodeId> {
-        let state = self.state();
-        let leader = state.leader.as_ref().filter(|_| !is_close(self.brokers.own))?;
-        leader.lock().most_caught_up(offset, is_close)
+        let lowest = || Some(self.state().low_watermark());
+        let has_ended = |lowest: &Result<Offset, ErrorCode>| !lowest.is_ok_and(|lowest| lowest < before);
+        self.waiters.committed.until(|| lowest().filter(has_ended)).await
     }
 
     /// Proposes to remove followers from the ISR that were not caught up for longer than `replica.lag.time.max.ms`.
     pub(crate) fn check_lagging_followers(&self) {
-        self.awaits_check.store(false, Ordering::Release);
-        if self.check_comparison() {
-            return self.check_later();
+        self.state().awaits_check.store(false, Ordering::Release);
+        if self.continue_comparison(|_| {}) {
+            return self.state().check_later();
         }
         // The call fails if the partition has no followers. Then there is nothing to do.
         let _ = self.learn(|state, leader| {
-            let isr_wanted = leader.shrink(self.isr_settings(&state.log.settings()), self.brokers.now());
+            let isr_wanted = leader.shrink(state.isr_settings(), self.brokers.now());
             Ok(Notifications {
                 isr_wanted,
                 ..Notifications::default()
             })
         });
-    }
-
-    /// The ISR change that this leader wants, if there is one.
-    pub(crate) fn isr_proposal(&self, own_broker_epoch: i64) -> Option<IsrProposal> {
-        self.state().leader.as_ref()?.lock().proposal(own_broker_epoch)
     }
 
     /// The controller has accepted the proposal.
@@ -331,7 +148,7 @@ impl Partition {
             leader.agreed(asked, partition_epoch, isr);
             Ok(Notifications::default())
         });
-        self.followers_waiting.wake();
+        self.waiters.appended.wake();
     }
 
     /// Takes only the ISR from metadata that this broker has not applied yet, if followers have left it. That is safe
@@ -361,15 +178,8 @@ impl Partition {
         let leader = state.leader.as_ref();
         let asks_again = leader.is_some_and(|leader| leader.lock().refused(asked, why));
         // The next fetch of a follower may lead to another proposal.
-        self.followers_waiting.wake();
+        self.waiters.appended.wake();
         asks_again
-    }
-
-    /// The log end offset, if records below it are not committed yet.
-    pub(crate) fn uncommitted_end(&self) -> Option<Uncommitted> {
-        let state = self.state();
-        let end = state.log.end_offset();
-        state.uncommitted(end).filter(|_| state.log.high_watermark() < end)
     }
 
     /// Whether the records are committed. Returns an error if they can no longer be.
@@ -385,7 +195,7 @@ impl Partition {
         if state.log.high_watermark() < uncommitted.end {
             return Ok(false);
         }
-        let limits = self.isr_settings(&state.log.settings());
+        let limits = state.isr_settings();
         let enough = |leader: &Mutex<Leader>| leader.lock().still_enough_in_sync(limits);
         if state.leader.as_ref().is_none_or(enough) {
             Ok(true)
@@ -396,13 +206,187 @@ impl Partition {
 
     /// Waits until the records are committed, or can no longer be.
     pub async fn committed(&self, uncommitted: Uncommitted) -> Result<(), ErrorCode> {
-        loop {
-            // Registered before the check, so that no notification is missed in between.
-            let waiting = self.waiters.wait();
-            if self.is_committed(uncommitted)? {
-                return Ok(());
-            }
-            waiting.woken().await;
+        let outcome = || {
+            self.is_committed(uncommitted)
+                .map(|is_done| is_done.then_some(()))
+                .transpose()
+        };
+        self.waiters.committed.until(outcome).await
+    }
+}
+
+impl PartitionState {
+    /// The current limits for the ISR. They are looked up for each use, so that changed configs take effect at once.
+    fn isr_settings(&self) -> IsrSettings {
+        IsrSettings {
+            max_lag_ms: self.brokers.max_lag_ms(),
+            min_isr: self.log.settings().min_insync_replicas,
+            elr_enabled: self.brokers.elr_enabled(),
         }
+    }
+
+    /// Refuses an append with acks=all if the ISR is smaller than `min.insync.replicas`. The message is worded as in
+    /// Kafka.
+    pub(super) fn check_enough_in_sync(&self) -> Result<(), Rejection> {
+        let Some(leader) = &self.leader else { return Ok(()) };
+        let checked = leader.lock().check_enough_in_sync(self.isr_settings());
+        checked.map_err(|few| {
+            let isr: Vec<String> = few.isr.iter().map(NodeId::to_string).collect();
+            let message = format!(
+                "The size of the current ISR : {} is insufficient to satisfy the min.isr requirement of {} for partition {}-{}, \
+                 live replica(s) broker.id are : Set({})",
+                few.isr.len(),
+                few.needed,
+                self.log.topic(),
+                self.log.partition(),
+                isr.join(", "),
+            );
+            Rejection::new(ErrorCode::NotEnoughReplicas, message)
+        })
+    }
+
+    /// Whether the partition has enough in-sync replicas for an append with acks=all.
+    pub fn has_enough_in_sync(&self) -> bool {
+        self.check_enough_in_sync().is_ok()
+    }
+
+    /// Whether this broker leads, and the ISR would be large enough without it.
+    pub fn is_replaceable(&self) -> bool {
+        self.role.leads
+            && self.leader.as_ref().map(Mutex::lock).is_some_and(|leader| {
+                let in_sync = leader.follower_ids().filter(|id| leader.is_in_sync(*id));
+                in_sync.count() >= self.log.settings().min_insync_replicas.max(1)
+            })
+    }
+
+    /// Marks records up to `end` as written on this broker. Returns whether the high watermark may have moved.
+    pub(super) fn commit(&self, end: Offset) -> bool {
+        match &self.leader {
+            // A partition with one replica commits its records immediately.
+            None => {
+                self.log.advance_high_watermark(end);
+                true
+            }
+            Some(leader) => {
+                let mut leader = leader.lock();
+                leader.appended(end);
+                self.advance(&leader)
+            }
+        }
+    }
+
+    /// Moves the high watermark forward if all in-sync replicas have the records. The leader's state stays locked, so
+    /// that no replica with fewer records can join the ISR in between.
+    pub(super) fn advance(&self, leader: &Leader) -> bool {
+        let before = self.log.high_watermark();
+        if !self.role.leads || !leader.is_at_rest(before) {
+            self.check_later();
+        }
+        if !self.role.leads {
+            return false;
+        }
+        let limits = self.isr_settings();
+        let committed = leader.committed(limits, &self.brokers.active(), self.brokers.now());
+        let Some(to) = committed.filter(|to| *to > before) else {
+            return false;
+        };
+        leader.check_committed(to);
+        self.log.advance_high_watermark(to) > before
+    }
+
+    /// Includes this partition in the next check for followers that lag.
+    fn check_later(&self) {
+        if !self.awaits_check.swap(true, Ordering::AcqRel) {
+            self.brokers.to_check.lock().insert(self.key());
+        }
+    }
+
+    /// Whether repeating a read would give the same `answer` and change nothing, until its waiters are woken. If so, a
+    /// follower counts as caught up for as long as its session goes on.
+    pub(super) fn try_idle(&self, request: &ReadRequest, answer: &PartitionData, session: &SessionActivity) -> bool {
+        let offset = request.wanted.offset;
+        if offset < request.upto.offset_in(&self.log) || self.log.doubtful_from().is_some() {
+            return false;
+        }
+        let Some(follower) = request.follower else { return true };
+        let fetch = follower.fetching(&request.wanted);
+        // A commit does not wake followers, because it would not end their wait.
+        let leader = self.leader.as_ref().filter(|_| answer.high_watermark >= offset);
+        leader.is_some_and(|leader| leader.lock().try_idle(&fetch, &self.brokers.active(), session))
+    }
+
+    /// Refuses a fetch by a broker that has no replica of this partition, with Kafka's errors. If the request names a
+    /// leader epoch, this broker's metadata may be outdated.
+    pub(super) fn check_follower(&self, id: NodeId, named: LeaderEpoch) -> Result<(), ErrorCode> {
+        match self.leader.as_ref().map(Mutex::lock) {
+            Some(leader) if leader.has_follower(id) => Ok(()),
+            _ if named >= 0 => Err(ErrorCode::UnknownLeaderEpoch),
+            _ => Err(ErrorCode::NotLeaderOrFollower),
+        }
+    }
+
+    /// Whether the throttle currently withholds records from this follower.
+    pub(super) fn is_held_back(&self, follower: NodeId) -> bool {
+        let throttle = &self.brokers.throttles.leader;
+        let is_exceeded = |now| throttle.free_at(now) > now;
+        throttle.concerns(self.log.topic_id(), self.log.partition())
+            && is_exceeded(self.brokers.now())
+            && self.is_catching_up(follower)
+    }
+
+    /// Whether no commit waits for this follower.
+    pub(super) fn is_catching_up(&self, follower: NodeId) -> bool {
+        let limits = self.isr_settings();
+        let leader = self.leader.as_ref().map(Mutex::lock);
+        leader.is_some_and(|leader| !leader.awaits(follower, limits, &self.brokers.active(), self.brokers.now()))
+    }
+
+    fn expel_stuck(&self, leader: &mut Leader, fetch: &FollowerFetch) -> bool {
+        let (limits, now) = (self.isr_settings(), self.brokers.now());
+        let mut last_stuck = self.brokers.last_stuck.lock();
+        let is_stuck = leader.expel_stuck(fetch, limits, last_stuck.get(&fetch.id).copied(), now);
+        last_stuck.extend(is_stuck.then_some((fetch.id, now)));
+        is_stuck
+    }
+
+    /// The lowest log start offset of all replicas on live brokers.
+    pub fn low_watermark(&self) -> Result<Offset, ErrorCode> {
+        if !self.role.leads {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        let own = self.log.log_start();
+        let leader = self.leader.as_ref();
+        Ok(leader.map_or(own, |leader| leader.lock().low_watermark(own, &self.brokers.active())))
+    }
+
+    /// Whether ListOffsets may return the latest offset. After an election the high watermark can be far behind, so the
+    /// offset is unknown until the high watermark has reached the start of the new leader epoch.
+    pub(super) fn knows_latest(&self) -> bool {
+        let leader = self.leader.as_ref();
+        leader.is_none_or(|leader| leader.lock().epoch_start() <= self.log.high_watermark())
+    }
+
+    /// The follower from which a consumer should fetch (KIP-392), if this broker leads and is not close to the
+    /// consumer.
+    pub fn preferred_replica(&self, offset: Offset, is_close: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+        let leader = self.leader.as_ref().filter(|_| !is_close(self.brokers.own))?;
+        leader.lock().most_caught_up(offset, is_close)
+    }
+
+    /// The ISR change that this leader wants, if there is one.
+    pub fn isr_proposal(&self, own_broker_epoch: i64) -> Option<IsrProposal> {
+        self.leader.as_ref()?.lock().proposal(own_broker_epoch)
+    }
+
+    /// The log end offset, if records below it are not committed yet.
+    pub fn uncommitted_end(&self) -> Option<Uncommitted> {
+        let end = self.log.end_offset();
+        self.uncommitted(end).filter(|_| self.log.high_watermark() < end)
+    }
+
+    /// The wait for records that end at `end`. Returns `None` if the partition has no other replicas.
+    pub(super) fn uncommitted(&self, end: Offset) -> Option<Uncommitted> {
+        let leads_since = self.leads_since;
+        self.leader.is_some().then_some(Uncommitted { end, leads_since })
     }
 }

@@ -7,10 +7,6 @@ use crate::replication::partition::Partition;
 use crate::replication::replica_manager::ReplicaManager;
 use ottla_disk::log::{Health, Log};
 use ottla_messages::describe_log_dirs_response::{DamagedRange, UnhealthyReplica};
-use ottla_system::locks::Mutex;
-use ottla_types::{NodeId, Offset};
-use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering::Relaxed};
 
 /// Maximum number of damaged ranges that are shown for one replica. Each is a time series.
 const MAX_RANGES: usize = 10;
@@ -24,33 +20,6 @@ pub struct ScrubProgress {
     pub remaining_bytes: u64,
     /// Logs that were still waiting when the last round ended.
     pub skipped_logs: usize,
-}
-
-/// How far the repair of a replica has come (`background/repair.rs`).
-pub(crate) struct RepairState {
-    /// Of the segments that are being built; 0 between attempts.
-    pub remaining_offsets: AtomicI64,
-    /// A broker that the last attempt could not reach, or -1.
-    pub awaited: AtomicI32,
-    /// Whether attempts have failed for `replica.lag.time.max.ms`.
-    pub is_overdue: AtomicBool,
-    /// The offsets that an administrator has given up.
-    pub accepted_loss: Mutex<Vec<Range<Offset>>>,
-}
-
-impl RepairState {
-    pub fn new() -> RepairState {
-        RepairState {
-            remaining_offsets: AtomicI64::new(0),
-            awaited: AtomicI32::new(-1),
-            is_overdue: AtomicBool::new(false),
-            accepted_loss: Mutex::default(),
-        }
-    }
-
-    pub fn awaited(&self) -> Option<NodeId> {
-        Some(self.awaited.load(Relaxed)).filter(|id| *id >= 0)
-    }
 }
 
 impl ReplicaManager {
@@ -73,23 +42,20 @@ impl Partition {
         let end = log.end_offset();
         let damaged = log.damaged_ranges();
         let lacks = log.doubtful_from().is_some() || self.brokers.placements.lacks(&(self.topic_id, self.index));
-        let is_leader = self.as_follower.leader.load(Relaxed) == self.brokers.own;
-        let is_stuck = self.repair.is_overdue.load(Relaxed);
-        let awaited = self
-            .state
-            .try_read()
-            .and_then(|state| state.comparison.as_ref()?.awaited)
-            .or(self.repair.awaited().filter(|_| is_leader && is_stuck));
+        let machine = self.machine();
+        let (is_leader, repair) = (machine.has_led_last(), machine.repair());
+        let (is_stuck, remaining_offsets) = (repair.is_overdue(), repair.remaining_offsets());
+        let awaited = machine
+            .awaited_follower()
+            .or(repair.awaited().filter(|_| is_leader && is_stuck));
+        let committed = machine.leaders_high_watermark();
+        drop(machine);
         if health == Health::Whole && !log.needs_repair() && !lacks && awaited.is_none() {
             return None;
         }
-        let committed = self
-            .as_follower
-            .leaders_high_watermark
-            .load(Relaxed)
-            .max(log.high_watermark());
+        let committed = committed.max(log.high_watermark());
         let to_copy = committed.saturating_sub(log.doubtful_from().unwrap_or(end)).max(0);
-        let to_repair = match self.repair.remaining_offsets.load(Relaxed) {
+        let to_repair = match remaining_offsets {
             0 if is_stuck => -1,
             0 => damaged.iter().map(|range| range.end - range.start).sum(),
             remaining => remaining,

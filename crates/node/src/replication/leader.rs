@@ -253,7 +253,7 @@ impl Leader {
         !self.has_followers_in_sync() && self.proposed.is_none()
     }
 
-    /// Proposes a follower for the ISR that has more records than this broker (`log_comparison.rs`).
+    /// Proposes a follower for the ISR that has more records than this broker (`machine/election.rs`).
     pub(crate) fn invite(&mut self, fetch: &FollowerFetch) {
         if let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == fetch.id) {
             follower.broker_epoch = fetch.broker_epoch;

@@ -1,5 +1,6 @@
 //! Lets an administrator see and give up the records of a partition that no replica in reach has.
 
+use crate::replication::machine::Event;
 use crate::replication::partition::Partition;
 use ottla_types::{ErrorCode, NodeId, Offset, ProducerId};
 use std::collections::BTreeSet;
@@ -26,11 +27,9 @@ impl Partition {
             .is_elected()
             .then(|| self.log())
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
-        let for_end = self
-            .state()
-            .comparison
-            .as_ref()
-            .and_then(|comparison| comparison.awaited);
+        let machine = self.machine();
+        let (for_end, for_damage) = (machine.awaited_follower(), machine.repair().awaited());
+        drop(machine);
         let lost_end = for_end.map(|_| log.end_as_leader()..log.missing_until().unwrap_or(Offset::MAX));
         let damaged = log.damaged_ranges();
         let ranges = damaged
@@ -44,7 +43,7 @@ impl Partition {
                 .unwrap_or_default()
         });
         let open: BTreeSet<_> = open.collect();
-        let awaited = for_end.or(self.repair.awaited().filter(|_| !damaged.is_empty()));
+        let awaited = for_end.or(for_damage.filter(|_| !damaged.is_empty()));
         Ok(Loss {
             damaged,
             transactions: Vec::from_iter(open),
@@ -59,13 +58,13 @@ impl Partition {
             .is_elected()
             .then(|| self.log())
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
-        if lost_end && let Some(comparison) = &mut self.state_mut().comparison {
-            comparison.accept_loss();
-        }
-        self.check_comparison();
+        self.continue_comparison(|state| {
+            if lost_end {
+                self.notify(state, Event::EndGivenUp);
+            }
+        });
         damaged.retain(|range| log.damage_in(range.clone()).is_some());
-        *self.repair.accepted_loss.lock() = damaged;
-        self.brokers.repair_wanted.notify_one();
+        self.notify(&self.state(), Event::DamageGivenUp(damaged));
         Ok(())
     }
 }

@@ -1,13 +1,16 @@
 //! The partitions that this broker hosts: their leaders and followers, replication, and requests that wait for records.
 //!
-//! Begin with `partition`, which is one replica with its role and its log. `in_sync` and `leader` are its leader's
-//! side, and `follower` is its follower's side. `log_comparison` lets a leader that lacks its end make way for
-//! a follower. `damage` notices losses inside a log, and `loss` gives them up. `replicas` finds a partition for a request,
+//! Begin with `partition`, which is one replica with its role and its log, and with `machine`, which decides when it
+//! follows, compares logs, leads and repairs. `follower`, `log_comparison`, `damage` and `loss` bring the machine its
+//! events, and `actions` carries out what it decides. `leader` and `in_sync` track a leader's followers.
+//!
+//! `replicas` finds a partition for a request,
 //! and `replica_manager` creates and removes partitions when the metadata changes. `fetch` reads the partitions of a Fetch
 //! request, and `session` or `sessionless` keeps them until the next one. `fetch_tags` has what Ottla adds to Kafka's Fetch.
 //! `integrity` describes unhealthy replicas for operators. `tier` reads from remote storage. `slow_work` keeps
 //! the flushes of one partition from delaying others, and `prefetch` does so for its reads.
 
+mod actions;
 mod awaited_followers;
 pub mod brokers;
 mod damage;
@@ -21,6 +24,7 @@ pub(crate) mod integrity;
 pub mod leader;
 mod log_comparison;
 pub(crate) mod loss;
+pub(crate) mod machine;
 pub mod partition;
 pub(crate) mod placements;
 mod prefetch;

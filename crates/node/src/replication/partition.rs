@@ -1,9 +1,8 @@
 //! One partition on this broker: its log, its role, its followers, and the requests that wait for it.
 //!
-//! A `Partition` is in one of four states. A leader with other replicas has a `Leader`, and commits records once the
-//! ISR has them (`in_sync.rs`). A leader that is the only replica commits them at once. A new leader that may have lost
-//! records serves nothing until it has compared the logs (`log_comparison.rs`). A follower gets its records from a fetcher
-//! (`follower.rs`).
+//! Its `ReplicaMachine` decides whether it follows, compares logs or leads (`machine/`). A leader with other replicas
+//! has a `Leader`, and commits records once the ISR has them (`in_sync.rs`). A leader that is the only replica commits
+//! them at once. A follower gets its records from a fetcher (`follower.rs`).
 //!
 //! Appends hold the partition's lock for reading, and a change of the role or of the log takes it for writing. So a
 //! batch is always written in the leader epoch in which it was admitted.
@@ -13,33 +12,33 @@ pub(super) mod read;
 
 use crate::replication::brokers::Brokers;
 use crate::replication::damage::LastFetched;
-use crate::replication::follower::FollowerMemory;
+use crate::replication::follower::FetcherClaim;
 use crate::replication::in_sync::Uncommitted;
-use crate::replication::integrity::RepairState;
 use crate::replication::leader::{FollowerFetch, Leader};
-use crate::replication::log_comparison::Comparison;
+pub use crate::replication::machine::Role;
+use crate::replication::machine::{Event, Metadata, ReplicaMachine};
 use crate::replication::session::FetchPartition;
 use crate::replication::suspension::Suspension;
 use crate::replication::tier::PartitionTier;
 use crate::replication::traffic::Traffic;
-use crate::replication::waiters::Waiters;
+use crate::replication::waiters::PartitionWaiters;
 use bytes::Bytes;
 use compact_str::CompactString;
 use invariants::WriteGuard;
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::directory;
-use ottla_disk::log::{Access, AppendOptions, Log, LogSettings, Proof, ReadError, TimedOffset};
+use ottla_disk::log::{Access, AppendOptions, Log, Proof, ReadError, TimedOffset};
 pub use ottla_disk::log::{Appended, Hold, Writer};
 use ottla_messages::fetch_response::PartitionData;
 use ottla_messages::writer::Records;
 use ottla_records::validate::{Accepted, Rejection};
 use ottla_system as system;
 use ottla_system::blocking::{Attempt, may_take_long};
-use ottla_system::locks::{Mutex, RwLock, RwLockReadGuard};
+use ottla_system::locks::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, LeaderEpoch, NO_TIMESTAMP, NodeId, Offset, PartitionId, Timestamp, Uuid};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -50,63 +49,34 @@ pub struct Partition {
     pub index: PartitionId,
     /// The counters for metrics, shared by all partitions of the topic on this broker.
     pub traffic: Arc<Traffic>,
-    pub(super) brokers: Arc<Brokers>,
+    pub(crate) brokers: Arc<Brokers>,
     pub(super) state: RwLock<PartitionState>,
-    /// Requests that wait until more records are committed.
-    pub(super) waiters: Waiters,
-    /// Fetches of followers that wait for new records.
-    pub(super) followers_waiting: Waiters,
-    /// Whether this partition is in `Brokers::to_check`.
-    pub(super) awaits_check: AtomicBool,
-    is_closed: AtomicBool,
-    pub(super) suspension: Suspension,
-    pub(super) as_follower: FollowerMemory,
+    machine: Mutex<ReplicaMachine>,
+    pub(crate) waiters: PartitionWaiters,
+    pub(crate) suspension: Suspension,
+    pub(crate) fetcher_claim: FetcherClaim,
     pub(super) last_fetched: LastFetched,
-    pub(crate) repair: RepairState,
     pub(crate) tier: PartitionTier,
     /// See `flush_together`.
     pub(super) flush_queue: tokio::sync::Mutex<()>,
 }
 
-/// State under one lock. Appends wait while the leadership or the log changes.
-pub(super) struct PartitionState {
+/// The log of a partition and its role there, under one lock. Appends wait while either changes.
+pub(crate) struct PartitionState {
+    pub(super) brokers: Arc<Brokers>,
     pub log: Arc<Log>,
+    /// As the machine has decided it. Requests read it here, because it cannot change while they hold the lock.
     pub role: Role,
     /// While this broker leads: the leader epoch since which it has done so without interruption.
-    pub leads_since: LeaderEpoch,
-    /// Whether the controller may elect this replica.
-    pub may_be_elected: bool,
-    /// Whether the controller would elect this replica, or has elected the leader, only because none is known to be complete.
-    pub is_last_resort: bool,
-    /// The leader epoch in which this replica has last offered its log to the controller.
-    pub offered_in: Option<LeaderEpoch>,
-    /// The other eligible leader replicas, with the epochs of their brokers.
-    pub eligible: Vec<(NodeId, i64)>,
-    /// Whether the metadata has this replica in the ISR.
-    pub is_in_isr: bool,
+    pub(super) leads_since: LeaderEpoch,
     /// The size of the ISR in the metadata; `None` before the first metadata.
-    pub isr_size: Option<usize>,
-    /// Whether a reassignment is adding this replica.
-    pub is_being_added: bool,
+    isr_size: Option<usize>,
     /// The log dir of this replica according to the controller; `None` if the partition has no other replica.
     pub directory: Option<Uuid>,
-    /// Set only if this broker is the leader and the partition has other replicas.
-    pub leader: Option<Mutex<Leader>>,
-    /// Set while this broker is elected but does not serve yet. Meanwhile `role.leads` is `false`.
-    pub comparison: Option<Box<Comparison>>,
-}
-
-impl PartitionState {
-    fn is_elected(&self) -> bool {
-        self.role.leads || self.comparison.is_some()
-    }
-}
-
-/// Whether this broker leads the partition, and in which leader epoch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Role {
-    pub leads: bool,
-    pub leader_epoch: LeaderEpoch,
+    /// Set only if this broker is elected and the partition has other replicas.
+    pub(super) leader: Option<Mutex<Leader>>,
+    /// Whether this partition is in `Brokers::to_check`.
+    pub(super) awaits_check: AtomicBool,
 }
 
 /// Up to which offset a reader may see records.
@@ -185,24 +155,16 @@ impl Partition {
         log: Arc<Log>,
         brokers: Arc<Brokers>,
     ) -> Partition {
-        let role = Role {
-            leads: false,
-            leader_epoch: -1,
-        };
+        let machine = ReplicaMachine::new(brokers.own);
         let state = PartitionState {
+            brokers: brokers.clone(),
             log,
-            role,
+            role: machine.role(),
             leads_since: -1,
-            may_be_elected: false,
-            is_last_resort: false,
-            offered_in: None,
-            eligible: Vec::new(),
-            is_in_isr: false,
             isr_size: None,
-            is_being_added: false,
             directory: None,
             leader: None,
-            comparison: None,
+            awaits_check: AtomicBool::new(false),
         };
         Partition {
             traffic: brokers.topics.of(&topic),
@@ -211,14 +173,11 @@ impl Partition {
             index,
             brokers,
             state: RwLock::new(state),
-            waiters: Waiters::default(),
-            followers_waiting: Waiters::default(),
-            awaits_check: AtomicBool::new(false),
-            is_closed: AtomicBool::new(false),
+            machine: Mutex::new(machine),
+            waiters: PartitionWaiters::default(),
             suspension: Suspension::default(),
-            as_follower: FollowerMemory::new(),
+            fetcher_claim: FetcherClaim::default(),
             last_fetched: LastFetched::new(),
-            repair: RepairState::new(),
             tier: PartitionTier::default(),
             flush_queue: tokio::sync::Mutex::default(),
         }
@@ -227,30 +186,6 @@ impl Partition {
     /// The current log. A move to another log dir replaces it, so callers should not keep it for long.
     pub fn log(&self) -> Arc<Log> {
         self.state().log.clone()
-    }
-
-    /// Where to wait for more records below the limit `upto`.
-    pub(crate) fn waiters(&self, upto: FetchIsolation) -> &Waiters {
-        match upto {
-            FetchIsolation::LogEnd => &self.followers_waiting,
-            FetchIsolation::HighWatermark | FetchIsolation::LastStableOffset => &self.waiters,
-        }
-    }
-
-    /// Wakes all waiting requests and idle sessions. Sessions learn of a change only if it wakes them.
-    pub(crate) fn wake_all(&self) {
-        self.waiters.wake();
-        self.followers_waiting.wake();
-    }
-
-    /// Call this when requests no longer find this replica. It wakes the waiters for the last time.
-    pub(crate) fn close(&self) {
-        self.is_closed.store(true, Ordering::Release);
-        self.wake_all();
-    }
-
-    pub(crate) fn is_closed(&self) -> bool {
-        self.is_closed.load(Ordering::Acquire) && is_switched_on(Rule::NoticeClosedReplicas)
     }
 
     pub fn log_start(&self) -> Offset {
@@ -264,119 +199,42 @@ impl Partition {
 
     /// Whether this broker leads, or will do so once it has compared the logs.
     pub fn is_elected(&self) -> bool {
-        self.state().is_elected()
+        self.machine().is_elected()
     }
 
     /// Applies the metadata of this partition. All waiters are woken, because their clients may have to ask another
     /// broker, or to join the ISR again.
     pub(super) fn apply_metadata(&self, known: &metadata::Partition) {
         let is_elected = known.leader == self.brokers.own;
-        let lacks = is_elected && self.brokers.placements.still_lacks(self.topic_id, known);
+        let lacks_records = is_elected && self.brokers.placements.still_lacks(self.topic_id, known);
         let mut state = self.state_mut();
-        self.update_comparison(&mut state, known, lacks);
-        let role = Role {
-            leads: is_elected && state.comparison.is_none(),
-            leader_epoch: known.leader_epoch,
-        };
-        let is_new = role != state.role;
-        let now = self.brokers.now();
-        if role.leads && is_new {
-            self.begin_epoch(&state.log, role.leader_epoch);
-        }
-        if !state.role.leads {
-            state.leads_since = role.leader_epoch;
-        }
-        state.role = role;
-        state.log.set_follower(!is_elected);
-        state.may_be_elected = known.may_be_elected(self.brokers.own);
-        self.as_follower.note_leader(known.leader);
-        state.is_being_added = known.adding.contains(&self.brokers.own);
-        self.follow_isr(&mut state, known);
-        // Only other replicas could remove their records because of a wrong log dir.
-        state.directory = known
-            .directory_of(self.brokers.own)
-            .filter(|_| known.replicas.len() > 1);
-        state.log.set_replicated(state.directory.is_some());
-        state.leader = match state.leader.take() {
-            _ if !is_elected || known.replicas.len() == 1 => None,
-            Some(leader) if !is_new => {
-                leader.lock().update(known, now);
-                Some(leader)
-            }
-            _ => {
-                // An only replica acknowledges records once they are flushed. Those that still wait for that are committed
-                // now, so that no follower joins the ISR and takes over without them.
-                if !is_new && role.leads && is_switched_on(Rule::CommitUnflushed) {
-                    state.log.advance_high_watermark(state.log.end_offset());
-                }
-                let begins = if is_new {
-                    state.log.end_offset()
-                } else {
-                    state.log.high_watermark()
-                };
-                Some(Mutex::new(Leader::begin(self.brokers.own, known, begins, now)))
-            }
-        };
-        if let Some(leader) = &state.leader {
-            let leader = leader.lock();
-            self.advance(&state, &leader);
-            for id in leader.follower_ids().filter(|id| leader.is_first_of(*id)) {
-                self.brokers.awaited_followers.add(id, (self.topic_id, self.index), now);
-            }
-        } else if is_new && role.leads {
-            self.commit(&state, state.log.end_offset());
-        }
-        self.request_repair(&state.log);
+        let before = state.role;
+        let event = Event::Metadata(Metadata {
+            known,
+            broker_epochs: &self.brokers.registered(),
+            lacks_records,
+            is_end_unproven: state.log.is_end_unproven(),
+            is_doubtful: state.log.doubtful_from().is_some(),
+            can_step_aside: self.brokers.can_report_log_dirs(),
+            max_lag_ms: self.brokers.max_lag_ms(),
+            now: self.brokers.now(),
+        });
+        self.change_role(&mut state, event);
+        state.follow_metadata(known, before);
+        self.request_repair(&state);
         drop(state);
         if is_switched_on(Rule::WakeAfterMetadata) {
-            self.wake_all();
+            self.waiters.wake_all();
         }
-    }
-
-    /// Notes whether this replica is in the ISR. The leader counts the changes of its size.
-    fn follow_isr(&self, state: &mut PartitionState, known: &metadata::Partition) {
-        let size = known.isr.len();
-        if let Some(before) = state.isr_size.replace(size)
-            && known.leader == self.brokers.own
-        {
-            self.brokers.replication.isr_shrinks.add((size < before).into());
-            self.brokers.replication.isr_expands.add((size > before).into());
-        }
-        let was_in_isr = state.is_in_isr;
-        state.is_in_isr = known.isr.contains(&self.brokers.own);
-        if state.is_in_isr != was_in_isr {
-            // The copy is complete once the replica is in the ISR. An idle partition gets no fetch response to show that.
-            self.as_follower.copies_begun.store(0, Ordering::Relaxed);
-            self.as_follower.refusals.store(0, Ordering::Relaxed);
-        }
-    }
-
-    /// Lets the leader epoch begin at the end of the log. Followers use that offset to find where they diverge.
-    pub(super) fn begin_epoch(&self, log: &Log, epoch: LeaderEpoch) {
-        log.lead(self.brokers.date());
-        log.assign_epoch_start(epoch);
-        self.request_repair(log);
-    }
-
-    /// The log dir of this replica according to the controller.
-    pub(crate) fn directory_on_record(&self) -> Option<Uuid> {
-        self.state().directory
-    }
-
-    /// Whether the controller has another log dir on record for this replica.
-    pub(crate) fn is_expected_elsewhere(&self, directory: Uuid) -> bool {
-        let expected = self.state().directory;
-        expected.is_some_and(|expected| directory::is_real(expected) && expected != directory)
     }
 
     /// The replica was removed from this broker.
     pub fn leave(&self) {
         let mut state = self.state_mut();
-        state.role.leads = false;
+        self.change_role(&mut state, Event::Removed);
         state.leader = None;
-        state.comparison = None;
         drop(state);
-        self.close();
+        self.waiters.close();
     }
 
     /// Replaces the log if `replace` returns a new one. Appends wait meanwhile. Returns whether the log was replaced.
@@ -386,21 +244,21 @@ impl Partition {
         let log = if state.is_being_repaired() { None } else { replace()? };
         let replaced = log.is_some();
         if let Some(log) = log {
-            log.set_follower(!state.is_elected());
+            log.set_follower(!self.is_elected());
             log.set_replicated(state.directory.is_some());
             state.log = log;
-            self.wake_all();
+            self.waiters.wake_all();
         }
         Ok(replaced)
     }
 
-    /// Changes the log's settings. If a copy replaces the log later, it takes them over.
-    pub(crate) fn set_settings(&self, settings: Arc<LogSettings>) {
-        self.state().log.set_settings(settings);
+    /// No other lock is taken under this one, and no file is accessed. So it is free even if the disk has stalled.
+    pub(crate) fn machine(&self) -> MutexGuard<'_, ReplicaMachine> {
+        self.machine.lock()
     }
 
     /// Locks the role and the log for reading. They cannot change while the guard lives.
-    pub(super) fn state(&self) -> RwLockReadGuard<'_, PartitionState> {
+    pub(crate) fn state(&self) -> RwLockReadGuard<'_, PartitionState> {
         // A change of the role may be waiting for a follower's flush. Its readers must not occupy the threads of all other clients.
         let read = || may_take_long(|| self.state.read());
         self.state.try_read().unwrap_or_else(read)
@@ -467,10 +325,10 @@ impl Partition {
             .append_restored(records, mirror_source, options.leader_epoch, now);
         // The log may have a new start, and even after an error some new batches.
         if appended.is_err() && state.log.end_offset() > before && !state.log.has_reached_flush_messages() {
-            self.commit(&state, state.log.end_offset());
+            state.commit(state.log.end_offset());
         }
         let result = appended.map(|appended| (appended, self.appended(state, &appended)));
-        self.wake_all();
+        self.waiters.wake_all();
         result
     }
 
@@ -514,7 +372,7 @@ impl Partition {
             ));
         }
         if wants_all {
-            self.check_enough_in_sync(&state)?;
+            state.check_enough_in_sync()?;
         }
         let options = AppendOptions {
             proof,
@@ -538,7 +396,7 @@ impl Partition {
                 "this broker does not lead the partition any more",
             ));
         }
-        self.check_enough_in_sync(&state)?;
+        state.check_enough_in_sync()?;
         let appended = state.log.append(records, options, now);
         let appended = appended.inspect_err(|rejection| self.note_refusal(rejection))?;
         let uncommitted = self.appended(state, &appended);
@@ -546,11 +404,6 @@ impl Partition {
             may_take_long(|| self.flush(now))?;
         }
         Ok(uncommitted)
-    }
-
-    /// See `Log::hold`.
-    pub(crate) fn hold<'a>(&self, bytes: usize, writer: impl FnOnce() -> Writer<'a>) -> Option<Hold> {
-        self.state().log.hold(bytes, writer)
     }
 
     /// Call this if an append has failed. A leader whose disk is full makes way (`background/disk_space.rs`).
@@ -565,13 +418,13 @@ impl Partition {
     /// wait for.
     fn appended(&self, state: RwLockReadGuard<'_, PartitionState>, appended: &Appended) -> Option<Uncommitted> {
         // With `flush.messages`, consumers see records only after the flush.
-        let committed = !appended.flush_due && self.commit(&state, appended.last_offset + 1);
+        let committed = !appended.flush_due && state.commit(appended.last_offset + 1);
         let uncommitted = state.uncommitted(appended.last_offset + 1);
         if committed {
-            self.waiters.wake_for_records(&state.log);
+            self.waiters.committed.wake_for_records(&state.log);
         }
         if is_switched_on(Rule::WakeAfterAppend) {
-            self.followers_waiting.wake_for_records(&state.log);
+            self.waiters.appended.wake_for_records(&state.log);
         }
         uncommitted
     }
@@ -603,9 +456,9 @@ impl Partition {
     pub(super) fn commit_flushed(&self, epoch: LeaderEpoch, end: Offset) {
         let state = self.state();
         // In a newer leader epoch, other records may have these offsets, and they are not flushed yet.
-        let committed = state.role.leads && state.role.leader_epoch == epoch && self.commit(&state, end);
+        let committed = state.role.leads && state.role.leader_epoch == epoch && state.commit(end);
         if committed {
-            self.waiters.wake_for_records(&state.log);
+            self.waiters.committed.wake_for_records(&state.log);
         }
     }
 
@@ -620,37 +473,11 @@ impl Partition {
         offsets_of(&self.log())
     }
 
-    /// Checks that this broker is the leader. If the client names a leader epoch, it must match.
-    pub(crate) fn check_leadership(&self, named: LeaderEpoch) -> Result<Role, ErrorCode> {
-        // Kafka ignores every negative epoch in a Fetch, but in the other requests only -1.
-        if named < -1 {
-            return Err(ErrorCode::FencedLeaderEpoch);
-        }
-        let role = self.check_epoch(named)?;
-        role.leads.then_some(role).ok_or(ErrorCode::NotLeaderOrFollower)
-    }
-
     /// Call this after reading from the log. Readers hold no lock, and a replica with a new role may have truncated its log meanwhile.
     pub(crate) fn check_role(&self, before: Role) -> Result<(), ErrorCode> {
         (self.role() == before)
             .then_some(())
             .ok_or(ErrorCode::NotLeaderOrFollower)
-    }
-
-    /// Compares the leader epoch in a request with this broker's (KIP-320). An older one means that the client's
-    /// metadata is outdated, a newer one that this broker's is. -1 means that the client names none.
-    fn check_epoch(&self, named: LeaderEpoch) -> Result<Role, ErrorCode> {
-        let role = self.role();
-        match named {
-            named if named >= 0 && named < role.leader_epoch => Err(ErrorCode::FencedLeaderEpoch),
-            named if named > role.leader_epoch => Err(ErrorCode::UnknownLeaderEpoch),
-            _ => Ok(role),
-        }
-    }
-
-    /// The largest leader epoch up to this one, and its end offset; -1 for both if there is none.
-    pub(crate) fn epoch_end(&self, epoch: LeaderEpoch) -> (LeaderEpoch, Offset) {
-        self.log().epoch_end_offset(epoch).unwrap_or((-1, -1))
     }
 
     /// Moves the log start offset. The new one is flushed when this returns.
@@ -672,7 +499,7 @@ impl Partition {
             let log = self.log();
             let deleted = delete(&log, before);
             if is_switched_on(Rule::WakeAfterDeletion) {
-                self.wake_all();
+                self.waiters.wake_all();
             }
             before = deleted?;
             // A copy may have replaced the log meanwhile, and still have these records.
@@ -687,15 +514,10 @@ impl Partition {
         upto.offset_in(&self.log())
     }
 
-    /// The log start offset, for ListOffsets.
-    pub fn earliest(&self) -> Position {
-        self.position_of(self.log_start())
-    }
-
     /// The latest offset, for ListOffsets. Just after an election it could be lower than one that the previous leader
     /// has returned, so consumers get OFFSET_NOT_AVAILABLE until that is over (KIP-207).
     pub fn latest(&self, upto: FetchIsolation) -> Result<Position, ErrorCode> {
-        if upto != FetchIsolation::LogEnd && !self.knows_latest() {
+        if upto != FetchIsolation::LogEnd && !self.state().knows_latest() {
             return Err(ErrorCode::OffsetNotAvailable);
         }
         let leader_epoch = Some(self.role().leader_epoch);
@@ -728,13 +550,104 @@ impl Partition {
     /// Returns a record only if the reader may see it.
     fn seen(&self, found: Option<TimedOffset>, upto: FetchIsolation) -> Result<Option<Position>, ErrorCode> {
         let Some(found) = found.filter(|found| found.offset < self.upto(upto)) else {
-            return if upto == FetchIsolation::LogEnd || self.knows_latest() {
+            return if upto == FetchIsolation::LogEnd || self.state().knows_latest() {
                 Ok(None)
             } else {
                 Err(ErrorCode::OffsetNotAvailable)
             };
         };
         Ok(Some(found.into()))
+    }
+}
+
+impl PartitionState {
+    /// Call this after the role has changed from `before` to what the metadata demands.
+    fn follow_metadata(&mut self, known: &metadata::Partition, before: Role) {
+        let (own, now) = (self.brokers.own, self.brokers.now());
+        let (is_elected, is_new) = (known.leader == own, self.role != before);
+        if !before.leads {
+            self.leads_since = self.role.leader_epoch;
+        }
+        self.log.set_follower(!is_elected);
+        let size = known.isr.len();
+        if let Some(before) = self.isr_size.replace(size).filter(|_| is_elected) {
+            self.brokers.replication.isr_shrinks.add((size < before).into());
+            self.brokers.replication.isr_expands.add((size > before).into());
+        }
+        // Only other replicas could remove their records because of a wrong log dir.
+        self.directory = known.directory_of(own).filter(|_| known.replicas.len() > 1);
+        self.log.set_replicated(self.directory.is_some());
+        self.leader = match self.leader.take() {
+            _ if !is_elected || known.replicas.len() == 1 => None,
+            Some(leader) if !is_new => {
+                leader.lock().update(known, now);
+                Some(leader)
+            }
+            _ => {
+                // An only replica acknowledges records once they are flushed. Those that still wait for that are
+                // committed now, so that no follower joins the ISR and takes over without them.
+                if !is_new && self.role.leads && is_switched_on(Rule::CommitUnflushed) {
+                    self.log.advance_high_watermark(self.log.end_offset());
+                }
+                let begins = if is_new {
+                    self.log.end_offset()
+                } else {
+                    self.log.high_watermark()
+                };
+                Some(Mutex::new(Leader::begin(own, known, begins, now)))
+            }
+        };
+        if let Some(leader) = &self.leader {
+            let leader = leader.lock();
+            self.advance(&leader);
+            for id in leader.follower_ids().filter(|id| leader.is_first_of(*id)) {
+                self.brokers.awaited_followers.add(id, self.key(), now);
+            }
+        } else if is_new && self.role.leads {
+            self.commit(self.log.end_offset());
+        }
+    }
+
+    pub(super) fn key(&self) -> (Uuid, PartitionId) {
+        (self.log.topic_id(), self.log.partition())
+    }
+
+    /// Whether the controller has another log dir on record for this replica.
+    pub fn is_expected_elsewhere(&self, directory: Uuid) -> bool {
+        self.directory
+            .is_some_and(|expected| directory::is_real(expected) && expected != directory)
+    }
+}
+
+impl Role {
+    /// Checks that this broker is the leader. If the client names a leader epoch, it must match.
+    pub(crate) fn check_leadership(self, named: LeaderEpoch) -> Result<Role, ErrorCode> {
+        // Kafka ignores every negative epoch in a Fetch, but in the other requests only -1.
+        if named < -1 {
+            return Err(ErrorCode::FencedLeaderEpoch);
+        }
+        self.check_epoch(named)?;
+        self.leads.then_some(self).ok_or(ErrorCode::NotLeaderOrFollower)
+    }
+
+    /// Compares the leader epoch in a request with this broker's (KIP-320). An older one means that the client's
+    /// metadata is outdated, a newer one that this broker's is. -1 means that the client names none.
+    fn check_epoch(self, named: LeaderEpoch) -> Result<Role, ErrorCode> {
+        match named {
+            named if named >= 0 && named < self.leader_epoch => Err(ErrorCode::FencedLeaderEpoch),
+            named if named > self.leader_epoch => Err(ErrorCode::UnknownLeaderEpoch),
+            _ => Ok(self),
+        }
+    }
+}
+
+impl Position {
+    pub(crate) fn of(log: &Log, offset: Offset) -> Position {
+        Position {
+            offset,
+            timestamp: NO_TIMESTAMP,
+            leader_epoch: log.epoch_at(offset),
+        }
     }
 }
 

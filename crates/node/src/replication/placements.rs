@@ -1,11 +1,9 @@
 //! Log dirs of this broker's replicas that must still be reported to the controller (KIP-858).
 //!
-//! If a replica lacks records, its log dir is reported as `directory::LOST`. Then the controller elects another
-//! replica, and this one can copy what it lacks. The real log dir is reported once the replica is in sync again, or if
-//! no other replica could lead.
-//!
-//! This file only keeps the list. `replica_manager.rs` fills it, and `background/dir_assignments.rs` sends it as AssignReplicasToDirs.
+//! It also has the replicas that lack records, whose log dir is reported as `directory::LOST` (`machine/lacking.rs`).
+//! `replica_manager.rs` fills both lists, and `background/dir_assignments.rs` sends AssignReplicasToDirs.
 
+use crate::replication::machine::{Lacking, OwnLog, Standing};
 use ottla_decisions::metadata::{Partition, directory};
 use ottla_system::locks::Mutex;
 use ottla_types::{NodeId, Offset, PartitionId, Uuid};
@@ -24,18 +22,15 @@ struct State {
     /// Log dirs that were not reported yet.
     unreported: BTreeMap<Replica, Uuid>,
     /// The replicas that lost records, until they are complete again.
-    lacking: BTreeMap<Replica, Lacking>,
+    lacking: BTreeMap<Replica, Loss>,
 }
 
-/// A replica that lacks records which another one may have.
+/// A replica that lacks records, and what the controller knows of that.
 #[derive(Default)]
-struct Lacking {
-    /// Whether the controller cannot elect it at the moment. If it joins the ISR after that, it has copied everything.
-    is_out: bool,
+struct Loss {
+    state: Lacking,
     /// Whether its log dir is reported as `LOST`. Then `place` must not replace that with the real one.
     is_reported: bool,
-    /// Whether its log may be an old one, which lacks even records that were flushed long ago.
-    is_outdated: bool,
     /// The offset of the latest image that was applied. Two tasks apply images, so an older one may come later.
     seen_at: Offset,
 }
@@ -48,19 +43,6 @@ pub struct Placed {
     pub directory: Uuid,
 }
 
-/// The log of a replica that lacks records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OwnLog {
-    /// The id of the log dir that holds the log, or that it is about to move to.
-    pub directory: Option<Uuid>,
-    /// Whether its lost or doubtful end was not cut off yet.
-    pub is_doubtful: bool,
-    /// Whether it has no records at all.
-    pub is_empty: bool,
-    /// Whether it has more records than the leader, which makes way for it.
-    pub is_ahead: bool,
-}
-
 impl Placements {
     pub fn new(node_id: NodeId) -> Placements {
         Placements {
@@ -71,7 +53,7 @@ impl Placements {
 
     /// Marks replicas as lacking records, until `follow` finds that they are complete.
     pub fn lack(&self, replicas: impl IntoIterator<Item = Replica>) {
-        let replicas = replicas.into_iter().map(|replica| (replica, Lacking::default()));
+        let replicas = replicas.into_iter().map(|replica| (replica, Loss::default()));
         self.state.lock().lacking.extend(replicas);
     }
 
@@ -80,7 +62,7 @@ impl Placements {
         let mut state = self.state.lock();
         for replica in replicas {
             if let Some(lacking) = state.lacking.get_mut(replica) {
-                lacking.is_outdated = true;
+                lacking.state.is_outdated = true;
             }
         }
     }
@@ -90,13 +72,11 @@ impl Placements {
         self.state.lock().lacking.contains_key(replica)
     }
 
-    /// Like `lacks`, for metadata that was not passed to `follow` yet. One change may both take the replica into the ISR and elect it.
+    /// Like `lacks`, for metadata that was not passed to `follow` yet.
     pub fn still_lacks(&self, topic_id: Uuid, known: &Partition) -> bool {
-        // A replica that is alone in the ISR may have been elected without joining it.
-        let has_joined = known.isr.len() > 1 && known.isr.contains(&self.node_id);
         let state = self.state.lock();
         let loss = state.lacking.get(&(topic_id, known.index));
-        loss.is_some_and(|loss| !(loss.is_out && has_joined))
+        loss.is_some_and(|loss| !loss.state.has_joined(self.node_id, known))
     }
 
     /// Notes that the log of a replica was created in this log dir, or moved to it.
@@ -113,7 +93,7 @@ impl Placements {
 
     /// Applies the metadata of a replica, from the image with the offset `seen_at`. Returns `true` if it lacked records and
     /// is complete now. `is_active` returns `None` for a broker that is not registered.
-    pub fn follow(
+    pub(crate) fn follow(
         &self,
         topic_id: Uuid,
         known: &Partition,
@@ -128,51 +108,24 @@ impl Placements {
             return false;
         };
         loss.seen_at = seen_at;
-        // If this replica leads, its records are all that is left, unless a follower in the ISR has what is damaged here.
-        let steps_aside = known.isr.len() > 1 && own.is_some_and(|log| log.is_doubtful);
-        let leads = known.leader == self.node_id && !steps_aside;
-        let has_copied = loss.is_out && known.isr.contains(&self.node_id);
-        let is_whole = (leads || has_copied) && own.is_some_and(|log| !log.is_doubtful);
-        // If two replicas have lost records, one whose log was truncated or created anew waits for the other, which may
-        // have more.
-        let is_cut = own.is_none_or(|log| !log.is_doubtful);
-        let may_have_more = |rival: NodeId| is_active(rival).is_some() && (is_cut || !known.is_lost(rival));
-        // An empty log is worse than any other, even one that is not in sync. It may be elected only when all of them are
-        // there, so that the best one takes over (`log_comparison.rs`).
-        let is_awaited =
-            |other: &NodeId| *other != self.node_id && is_active(*other) == Some(false) && !known.is_lost(*other);
-        // So is an old log of the last leader, which the controller elects if no replica is known to be complete.
-        let is_last_leader = known.isr.is_empty() && known.last_known_leaders.contains(&self.node_id);
-        let is_useless = own.is_none_or(|log| log.is_empty) || (loss.is_outdated && is_last_leader);
-        let is_worst = is_useless && known.replicas.iter().any(is_awaited);
-        // The replica counts as lost as long as another one would make a better leader.
-        let is_best = is_whole || leads || own.is_some_and(|log| log.is_ahead);
-        let is_lost = !is_best && (is_worst || known.rivals(self.node_id).any(may_have_more));
-        let may_be_elected = known.may_be_elected(self.node_id);
-        let reported = known.directory_of(self.node_id);
-        loss.is_out = !may_be_elected;
-        let must_be_sent = reported != Some(directory::LOST);
-        // The controller cannot elect a last leader that has a new disk. The others must learn that, or they would wait for it.
-        let has_new_disk = own.is_some_and(|log| log.directory != reported);
-        let must_be_kept_out = may_be_elected || (must_be_sent && is_last_leader && (is_worst || has_new_disk));
-        loss.is_reported = is_lost && (must_be_kept_out || reported == Some(directory::LOST));
-        if is_whole {
+        let standing = loss.state.follow(self.node_id, known, own, is_active);
+        let on_record = known.directory_of(self.node_id);
+        loss.is_reported =
+            standing == Standing::MustReportLoss || (standing == Standing::Lost && on_record == Some(directory::LOST));
+        let real = own
+            .and_then(|log| log.directory)
+            .filter(|real| Some(*real) != on_record);
+        match (standing, real) {
+            (Standing::MustReportLoss, _) => drop(unreported.insert(replica, directory::LOST)),
+            (Standing::Best | Standing::Complete, Some(real)) => drop(unreported.insert(replica, real)),
+            // The new log dir of a log that is about to move must still be reported.
+            (Standing::Best | Standing::Complete, None) if unreported.get(&replica) != Some(&directory::LOST) => {}
+            _ => drop(unreported.remove(&replica)),
+        }
+        if standing == Standing::Complete {
             lacking.remove(&replica);
         }
-        // A lost replica is reported only if that is needed to prevent its election. Any other replica is reported if
-        // the controller has the wrong log dir on record.
-        let to_tell = if is_lost {
-            must_be_kept_out.then_some(directory::LOST)
-        } else {
-            own.and_then(|log| log.directory).filter(|real| Some(*real) != reported)
-        };
-        match to_tell {
-            Some(directory) => drop(unreported.insert(replica, directory)),
-            // The new log dir of a log that is about to move must still be reported.
-            None if !is_lost && unreported.get(&replica) != Some(&directory::LOST) => {}
-            None => drop(unreported.remove(&replica)),
-        }
-        is_whole
+        standing == Standing::Complete
     }
 
     /// Forgets replicas that were removed from this broker, and returns them. `stay` tells which ones are still here.

@@ -33,7 +33,7 @@ impl Prefetch {
     pub fn read(&mut self, partition: &Partition, request: &ReadRequest) -> Result<PartitionData, ErrorCode> {
         let catches_up = |high_watermark| {
             let follower = request.follower.filter(|_| request.wanted.offset < high_watermark);
-            follower.is_some_and(|follower| partition.is_catching_up(follower.id))
+            follower.is_some_and(|follower| partition.state().is_catching_up(follower.id))
         };
         if self.running.is_some() && catches_up(partition.log().high_watermark()) {
             return partition.read(&ReadRequest {

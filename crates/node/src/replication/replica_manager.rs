@@ -11,8 +11,8 @@ mod moves;
 mod startup;
 
 use crate::replication::brokers::Brokers;
+use crate::replication::machine::OwnLog;
 use crate::replication::partition::Partition;
-use crate::replication::placements::OwnLog;
 use crate::replication::replicas::{CreateLogError, Plan, Replicas};
 use crate::replication::settings::{log_settings, protect_internal};
 use ottla_config::{BrokerConfig, LiveConfig, Properties, TopicConfig};
@@ -169,7 +169,7 @@ impl ReplicaManager {
         let partition = self.replicas.get(topic.id, known.index);
         let partition = partition.as_deref();
         let own = hosted.map(|hosted| OwnLog {
-            is_ahead: partition.is_some_and(|partition| partition.is_ahead_of(known.leader)),
+            is_ahead: partition.is_some_and(|partition| partition.machine().is_ahead_of(known.leader)),
             directory: target.or(hosted.dir.id()),
             is_doubtful: hosted.log.doubtful_from().is_some(),
             is_empty: hosted.log.size() == 0,
@@ -331,7 +331,7 @@ impl ReplicaManager {
     pub fn lose(&self, failed: &FailedDir) {
         for log in &failed.lost {
             if let Some(partition) = self.replicas.take_offline(log.topic_id(), log.partition()) {
-                partition.close();
+                partition.waiters.close();
                 // If the log was about to move, the controller must learn that it was still in the failed dir. The new
                 // dir may have been reported even if the metadata does not show it yet.
                 let was_moving = self.dirs.target_of(log.topic(), log.partition()).is_some();
@@ -342,7 +342,7 @@ impl ReplicaManager {
         }
         // The failed dir may have been the target of a move that the controller already knows of.
         for partition in self.replicas.all() {
-            if partition.directory_on_record() == failed.dir.id() {
+            if partition.state().directory == failed.dir.id() {
                 self.report_current_dir(&partition.topic, partition.index);
             }
         }

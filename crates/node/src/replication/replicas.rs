@@ -332,7 +332,7 @@ impl Replicas {
         self.settled((topic_id, index), |found| match found {
             Some(ReplicaState::Here(partition)) => {
                 if let Some(settings) = choose(&partition.log().settings()) {
-                    partition.set_settings(settings);
+                    partition.state().log.set_settings(settings);
                 }
             }
             Some(ReplicaState::Planned(planned)) => {

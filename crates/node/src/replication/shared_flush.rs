@@ -24,7 +24,7 @@ impl Partition {
         let flush = self.brokers.slow_work.run(Queue::Awaited, move || partition.flush(now));
         let is_flushed = tokio::select! {
             biased;
-            () = self.until_suspended() => false,
+            () = self.suspension.wait() => false,
             flushed = flush => matches!(flushed, Some(Ok(()))),
         };
         // The log itself reports a failure and goes offline, so it is not logged here.

@@ -17,11 +17,21 @@ const LOCK_POLL_INTERVAL: Duration = Duration::from_micros(200);
 
 /// Whether a replica is suspended, and what it has missed.
 #[derive(Default)]
-pub(super) struct Suspension {
+pub(crate) struct Suspension {
     is_suspended: AtomicBool,
     began: Notify,
     /// The latest metadata that was not applied. The lock is taken before the partition's.
     deferred: Mutex<Option<Box<metadata::Partition>>>,
+}
+
+impl Suspension {
+    /// Waits until the replica is suspended.
+    pub async fn wait(&self) {
+        let began = self.began.notified();
+        if !self.is_suspended.load(Ordering::Acquire) {
+            began.await;
+        }
+    }
 }
 
 impl Partition {
@@ -55,24 +65,17 @@ impl Partition {
         self.suspension.is_suspended.load(Ordering::Acquire)
     }
 
-    pub(crate) async fn until_suspended(&self) {
-        let began = self.suspension.began.notified();
-        if !self.is_suspended() {
-            began.await;
-        }
-    }
-
     /// Ends the requests that wait for this partition, and refuses new ones. This takes none of its locks.
     pub(crate) fn suspend(&self) {
         self.suspension.is_suspended.store(true, Ordering::Release);
         self.suspension.began.notify_waiters();
-        self.wake_all();
+        self.waiters.wake_all();
     }
 
     /// This may wait for the disk.
     pub(crate) fn resume(&self) {
         let mut deferred = self.suspension.deferred.lock();
-        if let Some(known) = deferred.take().filter(|_| !self.is_closed()) {
+        if let Some(known) = deferred.take().filter(|_| !self.waiters.is_closed()) {
             self.apply_metadata(&known);
         }
         self.suspension.is_suspended.store(false, Ordering::Release);
@@ -80,7 +83,7 @@ impl Partition {
         // The task for ISR changes has skipped this partition meanwhile.
         self.brokers.to_check.lock().insert((self.topic_id, self.index));
         self.brokers.want_isr(self.topic_id, self.index);
-        self.wake_all();
+        self.waiters.wake_all();
     }
 
     /// Whether a request that may write must call `wait_for_disk` first. Each client of a stalled disk would block a

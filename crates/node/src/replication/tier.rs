@@ -1,8 +1,7 @@
 //! Remote storage as requests see it. `tiering` does the work in the background, and keeps this state up to date.
 
-use crate::replication::follower::FollowerProgress;
 use crate::replication::partition::read::end_of_passed_batch;
-use crate::replication::partition::{FetchIsolation, Partition, Position, Quirks, ReadRequest};
+use crate::replication::partition::{FetchIsolation, Partition, PartitionState, Position, Quirks, ReadRequest};
 use crate::replication::quota::Quota;
 use bytes::Bytes;
 use ottla_decisions::metadata::{Changes, Image};
@@ -23,7 +22,7 @@ use ottla_tier::settings::Settings;
 use ottla_tier::storage::RemoteStorage;
 use ottla_tier::store::{Store, StoreError};
 use ottla_types::clock::{SharedClock, Uptime};
-use ottla_types::{ErrorCode, LeaderEpoch, NO_TIMESTAMP, Offset, Timestamp};
+use ottla_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -152,6 +151,32 @@ impl Tier {
         self.health.lock().failure(self.clock.uptime())
     }
 
+    fn usage(&self, log: &Log) -> TierUsage {
+        let mut usage = TierUsage::default();
+        let settings = log.settings();
+        for Listed { segment, state } in self.catalog.lock().segments((log.topic_id(), log.partition())) {
+            usage.remote_segments += 1;
+            if *state != State::CopyStarted {
+                usage.remote_bytes += segment.size;
+            }
+            if *state == State::DeleteStarted || segment.end <= log.log_start() {
+                usage.expired_segments += 1;
+                usage.expired_bytes += segment.size;
+            }
+        }
+        let percent = |bytes: u64, limit: i64| (bytes * 100).checked_div(limit.max(0) as u64).unwrap_or(0);
+        TierUsage {
+            local_start: log.local_start(),
+            copy_lag: log.copy_lag(),
+            total_percent: percent(
+                usage.remote_bytes + log.size_from(log.copied_end()),
+                settings.retention_bytes,
+            ),
+            local_percent: percent(log.size(), settings.local_retention_bytes),
+            ..usage
+        }
+    }
+
     /// Call this when a fetch has waited for remote records in vain.
     pub fn note_late(&self) {
         *self.late_at.lock() = Some(self.clock.uptime());
@@ -189,7 +214,7 @@ impl RemoteQuota {
 /// A load from remote storage wakes the same requests as new records do.
 impl Wake for Partition {
     fn wake(self: Arc<Self>) {
-        self.waiters.wake();
+        self.waiters.committed.wake();
     }
 }
 
@@ -291,7 +316,11 @@ impl Partition {
             at_least_one: true,
             lists_aborted: false,
         };
-        let reading = timeout(time_limit, self.poll_when_woken(|| self.read_remote(&log, wanted)));
+        let read = || match self.read_remote(&log, wanted) {
+            Poll::Ready(read) => Some(read),
+            Poll::Pending => None,
+        };
+        let reading = timeout(time_limit, self.waiters.committed.until(read));
         Some(reading.await.ok()?.ok()??.batches).filter(|batches| !batches.is_empty())
     }
 
@@ -303,9 +332,7 @@ impl Partition {
         if offsets.is_empty() {
             return Ok(None);
         }
-        let (tier, remote) = self
-            .poll_when_woken(|| self.remote_log(&log).map_or(Poll::Pending, Poll::Ready))
-            .await;
+        let (tier, remote) = self.waiters.committed.until(|| self.remote_log(&log)).await;
         let found = tier.reader.find_time(&remote, offsets.clone(), timestamp).await;
         if found.is_err() && log.log_start() > offsets.start {
             return Err(ErrorCode::OffsetNotAvailable);
@@ -316,86 +343,38 @@ impl Partition {
             .map(Position::from))
     }
 
-    async fn poll_when_woken<T>(&self, poll: impl Fn() -> Poll<T>) -> T {
-        loop {
-            let waiting = self.waiters.wait();
-            if let Poll::Ready(result) = poll() {
-                return result;
-            }
-            waiting.woken().await;
-        }
-    }
-
-    /// The last offset in remote storage (KIP-1005).
-    pub(crate) fn latest_tiered(&self) -> Option<Position> {
-        let offset = *self.tier.last_offset.lock();
-        self.tiered_log().and(offset).map(|offset| self.position_of(offset))
-    }
-
-    /// The first offset that is not in remote storage yet (KIP-1023).
-    pub(crate) fn earliest_pending_upload(&self) -> Option<Position> {
-        Some(self.position_of(self.tiered_log()?.copied_end()))
+    pub(crate) fn tiered_log(&self) -> Option<Arc<Log>> {
+        Some(self.log()).filter(|log| log.settings().tiering != Tiering::Off)
     }
 
     /// `None` unless the partition is tiered, and this broker leads it.
     pub(crate) fn tier_usage(&self) -> Option<TierUsage> {
         let tier = self.brokers.tier()?;
         let log = self.tiered_log().filter(|_| self.role().leads)?;
-        let mut usage = TierUsage::default();
-        let settings = log.settings();
-        for Listed { segment, state } in tier.catalog.lock().segments((self.topic_id, self.index)) {
-            usage.remote_segments += 1;
-            if *state != State::CopyStarted {
-                usage.remote_bytes += segment.size;
-            }
-            if *state == State::DeleteStarted || segment.end <= log.log_start() {
-                usage.expired_segments += 1;
-                usage.expired_bytes += segment.size;
-            }
-        }
-        let percent = |bytes: u64, limit: i64| (bytes * 100).checked_div(limit.max(0) as u64).unwrap_or(0);
-        Some(TierUsage {
-            local_start: log.local_start(),
-            copy_lag: log.copy_lag(),
-            total_percent: percent(
-                usage.remote_bytes + log.size_from(log.copied_end()),
-                settings.retention_bytes,
-            ),
-            local_percent: percent(log.size(), settings.local_retention_bytes),
-            ..usage
-        })
+        Some(tier.usage(&log))
     }
+}
 
-    pub(crate) fn tiered_log(&self) -> Option<Arc<Log>> {
-        Some(self.log()).filter(|log| log.settings().tiering != Tiering::Off)
-    }
-
-    pub(crate) fn position_of(&self, offset: Offset) -> Position {
-        Position {
-            offset,
-            timestamp: NO_TIMESTAMP,
-            leader_epoch: self.log().epoch_at(offset),
-        }
-    }
-
-    /// Lets a follower skip the records in remote storage. The store must not hold up the fetcher's other partitions, so
-    /// this fails until `tiering` has found out where to begin.
-    pub(crate) fn start_after_tier(&self, epoch: LeaderEpoch, now: Timestamp) -> Result<FollowerProgress, Rejection> {
+impl PartitionTier {
+    /// Lets a follower skip the records in remote storage. The store must not hold up the fetcher's other partitions,
+    /// so this fails until `tiering` has found out where to begin.
+    pub(super) fn skip(&self, state: &PartitionState, now: Timestamp) -> Result<(), Rejection> {
         let waits = |why: &str| {
             Rejection::new(
                 ErrorCode::OffsetMovedToTieredStorage,
                 format!("its next records are in remote storage, {why}"),
             )
         };
-        let tier = self.brokers.tier().filter(|_| self.tiered_log().is_some());
+        let log = &state.log;
+        let tier = state.brokers.tier().filter(|_| log.settings().tiering != Tiering::Off);
         let tier = tier.ok_or_else(|| waits("which is turned off here"))?;
-        let prepared = self.tier.boundary.lock().take();
+        let prepared = self.boundary.lock().take();
         match prepared.as_deref() {
-            Some((found_in, boundary)) if *found_in == epoch && boundary.offsets.end > self.log().end_offset() => {
-                self.change(epoch, now, |state| state.log.start_after_tier(boundary, now))
+            Some((epoch, boundary)) if *epoch == state.role.leader_epoch && boundary.offsets.end > log.end_offset() => {
+                log.start_after_tier(boundary, now)
             }
             _ => {
-                tier.starts.push((self.topic_id, self.index));
+                tier.starts.push(state.key());
                 Err(waits("whose end is not known yet"))
             }
         }

@@ -4,7 +4,7 @@
 //! ends with a marker: a control batch that says whether it was committed or aborted.
 
 use crate::replication::in_sync::Uncommitted;
-use crate::replication::partition::Partition;
+use crate::replication::partition::{Partition, PartitionState};
 use ottla_disk::log::AppendOptions;
 pub use ottla_disk::log::{Proof, TxnProducer};
 use ottla_records::build::BatchSpec;
@@ -28,32 +28,20 @@ pub struct MarkerRequest {
     pub proof: Proof,
 }
 
-impl Partition {
+impl PartitionState {
     /// Starts a verification before the transaction coordinator is asked whether the transaction may begin in this
     /// partition. Returns the proof that the first batch must present; `None` if the transaction is already open.
-    pub(crate) fn begin_verification(
-        &self,
-        beginner: &TxnProducer,
-        now: Timestamp,
-    ) -> Result<Option<Proof>, ErrorCode> {
-        let state = self.state();
-        if !state.role.leads {
+    pub fn begin_verification(&self, beginner: &TxnProducer, now: Timestamp) -> Result<Option<Proof>, ErrorCode> {
+        if !self.role.leads {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        let begun = state.log.begin_verification(beginner, now);
-        begun.map_err(|rejection| rejection.code)
+        self.log
+            .begin_verification(beginner, now)
+            .map_err(|rejection| rejection.code)
     }
+}
 
-    /// See `Log::hold_transactions`. The lock keeps a move from replacing the log meanwhile.
-    pub(crate) fn hold_transactions(&self, holds: bool) {
-        self.state().log.hold_transactions(holds);
-    }
-
-    /// Notes that all transactions that were open at the start have ended.
-    pub(crate) fn markers_are_complete(&self) {
-        self.state().log.markers_are_complete();
-    }
-
+impl Partition {
     /// Appends the marker, if this broker leads in this epoch. A second marker for the same transaction does no harm.
     pub(crate) fn end_transaction(
         &self,
@@ -73,6 +61,7 @@ impl Partition {
         };
         if log.settings().mirror_source.is_some() && !is_open() {
             return self
+                .role()
                 .check_leadership(epoch)
                 .map(|_| None)
                 .map_err(|_| Rejection::new(ErrorCode::NotLeaderOrFollower, ""));

@@ -9,6 +9,7 @@ use crate::replication::partition::FetchIsolation;
 use ottla_disk::log::Log;
 use ottla_system::locks::Mutex;
 use ottla_system::locks::atomic::{AtomicBool, AtomicI64, Ordering};
+use ottla_types::rules::{Rule, is_switched_on};
 use std::sync::{Arc, Weak};
 use tokio::sync::Notify;
 
@@ -18,6 +19,42 @@ trait Waiter: Send + Sync {
     /// Counts the records that have become visible. Returns whether they are too few to wake this waiter.
     fn needs_more(&self, _log: &Log) -> bool {
         false
+    }
+}
+
+/// All that wait for one partition.
+#[derive(Default)]
+pub(crate) struct PartitionWaiters {
+    /// Requests that wait until more records are committed.
+    pub(super) committed: Waiters,
+    /// Fetches of followers that wait for new records.
+    pub(super) appended: Waiters,
+    is_closed: AtomicBool,
+}
+
+impl PartitionWaiters {
+    /// Where to wait for more records below the limit `upto`.
+    pub fn of(&self, upto: FetchIsolation) -> &Waiters {
+        match upto {
+            FetchIsolation::LogEnd => &self.appended,
+            FetchIsolation::HighWatermark | FetchIsolation::LastStableOffset => &self.committed,
+        }
+    }
+
+    /// Wakes all waiting requests and idle sessions. Sessions learn of a change only if it wakes them.
+    pub fn wake_all(&self) {
+        self.committed.wake();
+        self.appended.wake();
+    }
+
+    /// Call this when requests no longer find the replica. It wakes the waiters for the last time.
+    pub fn close(&self) {
+        self.is_closed.store(true, Ordering::Release);
+        self.wake_all();
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire) && is_switched_on(Rule::NoticeClosedReplicas)
     }
 }
 
@@ -31,6 +68,18 @@ impl Waiters {
         let notify = Arc::new(Notify::new());
         self.add(Arc::<Notify>::downgrade(&notify));
         Waiting(notify)
+    }
+
+    /// Waits until `check` returns a value. It is called again after each wake-up.
+    pub async fn until<T>(&self, check: impl Fn() -> Option<T>) -> T {
+        loop {
+            // Registered before the check, so that no notification is missed in between.
+            let waiting = self.wait();
+            if let Some(result) = check() {
+                return result;
+            }
+            waiting.woken().await;
+        }
     }
 
     /// Wakes all waiters and empties the list. One that wants to go on waiting has to register again.

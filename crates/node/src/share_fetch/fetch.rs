@@ -78,7 +78,7 @@ impl Source {
     /// Call this before reading, so that a change in between is not missed.
     fn subscribe(&mut self, inbox: &Arc<Inbox<TopicPartition>>, limits: &FetchLimits<'_>) {
         if let Ok(lease) = &self.lease {
-            let lists = [&lease.waiters, lease.replica.waiters(limits.upto())];
+            let lists = [&lease.waiters, lease.replica.waiters.of(limits.upto())];
             self.subscription = Some(inbox.subscribe(self.at, &lists));
             self.was_drained = is_drained(lease, limits);
         }
@@ -157,7 +157,7 @@ fn is_drained(lease: &Lease, limits: &FetchLimits<'_>) -> bool {
         Ok(None) => true,
         Err(_) => false,
     };
-    has_nothing && lease.check_leadership().is_ok() && !lease.replica.is_closed()
+    has_nothing && lease.check_leadership().is_ok() && !lease.replica.waiters.is_closed()
 }
 
 /// Looks at each partition once. Returns whether another look may find records at once.
@@ -190,7 +190,7 @@ fn acquire(lease: &Lease, limits: &FetchLimits<'_>, is_first: bool) -> Result<At
     let Some(wanted) = wanted(lease, limits)? else {
         return Ok(Attempt::Nothing);
     };
-    let Ok(log) = lease.replica.log_for_clients() else {
+    let Ok(log) = lease.replica.state().log_for_clients() else {
         return Ok(Attempt::Nothing);
     };
     let upto = limits.upto().offset_in(&log);

@@ -79,7 +79,7 @@ impl SharePartitionManager {
     /// The share partition, which begins to load if it is new. Fails if this broker does not lead the partition.
     pub fn open(self: &Arc<Self>, image: &Image, key: ShareKey) -> Result<Lease, ErrorCode> {
         let replica = self.host.replicas.find(image, key.topic_id, key.partition)?;
-        let leader_epoch = replica.check_leadership(-1)?.leader_epoch;
+        let leader_epoch = replica.role().check_leadership(-1)?.leader_epoch;
         let mut partitions = self.partitions.lock();
         // In an earlier leader epoch, another broker may have changed the state meanwhile.
         let known = partitions.get(&key).filter(|known| known.leader_epoch >= leader_epoch);
@@ -122,7 +122,7 @@ impl SharePartitionManager {
                 .host
                 .replicas
                 .find(&self.host.published.image(), key.topic_id, key.partition)?;
-            replica.check_leadership(-1)?;
+            replica.role().check_leadership(-1)?;
             return Err(ErrorCode::UnknownTopicOrPartition.into());
         };
         partition.check_leadership()?;

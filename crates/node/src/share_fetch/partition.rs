@@ -165,7 +165,7 @@ impl LedPartition {
 
     /// Fails if this broker does not lead the partition any more, or leads it in a later epoch.
     pub(super) fn check_leadership(&self) -> Result<(), ErrorCode> {
-        let role = self.replica.check_leadership(self.leader_epoch);
+        let role = self.replica.role().check_leadership(self.leader_epoch);
         role.map(drop).map_err(|_| ErrorCode::NotLeaderOrFollower)
     }
 

@@ -236,7 +236,7 @@ impl RemoteLogManager {
         log.set_copied_end(copied_end, state.epoch_at(copied_end - 1));
         drop(updating);
         if before.is_none_or(|before| before.copied_end < state.local_start) {
-            partition.wake_all();
+            partition.waiters.wake_all();
         }
         let local_bytes = log.committed_bytes_from(remote.copied_end);
         let to_copy = log.next_to_copy().filter(|_| partition.role().leads);

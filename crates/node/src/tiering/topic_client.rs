@@ -123,7 +123,7 @@ impl TopicClient {
         if self.is_here(leader) {
             let partition = self.partition(leader)?;
             let read = move || {
-                let log = partition.log_for_clients()?;
+                let log = partition.state().log_for_clients()?;
                 log.read_intact(offset..log.high_watermark())
                     .map_err(|error| partition.read_failed(error, offset))
             };
@@ -211,7 +211,7 @@ impl TopicClient {
 
     fn partition(&self, Leader { key, epoch, .. }: Leader) -> Result<Arc<Partition>, ErrorCode> {
         let partition = self.services.partitions.replicas.find_existing(key.0, key.1)?;
-        partition.check_leadership(epoch).map(|_| partition)
+        partition.role().check_leadership(epoch).map(|_| partition)
     }
 
     fn name_of(&self, leader: Leader) -> Result<compact_str::CompactString, ErrorCode> {

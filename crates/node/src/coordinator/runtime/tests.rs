@@ -178,7 +178,7 @@ impl Scene {
     fn refuse_beyond(&self, segment_bytes: u32) {
         let mut settings = (*self.partition.log().settings()).clone();
         settings.segment_bytes = segment_bytes;
-        self.partition.set_settings(Arc::new(settings));
+        self.partition.state().log.set_settings(Arc::new(settings));
     }
 
     /// Sets the size at which the coordinator closes a batch.
@@ -529,7 +529,7 @@ async fn timers_wait_while_too_few_replicas_are_in_sync_so_that_reads_continue()
         min_insync_replicas: 2,
         ..LogSettings::default()
     };
-    scene.partition.set_settings(Arc::new(settings));
+    scene.partition.state().log.set_settings(Arc::new(settings));
     scene.partition.follow_metadata(&metadata::Partition {
         leader_epoch: 1,
         ..metadata::Partition::new(0, vec![1, 2], vec![DIRECTORY; 2], vec![1])
@@ -553,7 +553,7 @@ async fn a_read_does_not_wait_for_records_that_too_few_replicas_are_left_to_comm
     while scene.partition.log().end_offset() < 1 {
         tokio::task::yield_now().await;
     }
-    scene.partition.set_settings(Arc::new(LogSettings {
+    scene.partition.state().log.set_settings(Arc::new(LogSettings {
         min_insync_replicas: 2,
         ..LogSettings::default()
     }));

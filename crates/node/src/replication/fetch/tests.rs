@@ -127,7 +127,15 @@ impl World {
         if !self.partition.brokers.take_to_check().is_empty() {
             self.partition.check_lagging_followers();
         }
-        Some(self.partition.isr_proposal(0)?.isr.iter().map(|(id, _)| *id).collect())
+        Some(
+            self.partition
+                .state()
+                .isr_proposal(0)?
+                .isr
+                .iter()
+                .map(|(id, _)| *id)
+                .collect(),
+        )
     }
 }
 
@@ -176,7 +184,7 @@ async fn an_idle_follower_is_proposed_when_its_broker_is_unfenced_and_again_afte
         world.fetch().await;
         world.fetch().await;
         assert_eq!(world.proposed_isr(), Some(vec![1, 2]));
-        let proposal = world.partition.isr_proposal(0).unwrap();
+        let proposal = world.partition.state().isr_proposal(0).unwrap();
         world.partition.isr_refused(&proposal, ErrorCode::IneligibleReplica);
     }
 }
@@ -184,6 +192,6 @@ async fn an_idle_follower_is_proposed_when_its_broker_is_unfenced_and_again_afte
 #[tokio::test]
 async fn a_partition_that_was_woken_in_vain_is_idle_again_after_one_fetch() {
     let mut world = World::idle(&[1, 2]).await;
-    world.partition.wake_all();
+    world.partition.waiters.wake_all();
     assert_eq!([world.fetch().await, world.fetch().await], [1, 0]);
 }

@@ -2,17 +2,18 @@
 
 use super::*;
 use crate::replication::brokers::Brokers;
-use crate::replication::fetch_tags::{Question, describe_log};
+use crate::replication::fetch_tags::{LogReport, describe_log};
 use crate::replication::partition::Follower;
 use crate::replication::session::FetchPartition;
+use bytes::Bytes;
 use ottla_decisions::metadata::{self, directory};
-use ottla_disk::log::{DirHistory, LogLocation, LogOpenOptions, LogSettings, Replication, Stop};
+use ottla_disk::log::{DirHistory, Health, LogLocation, LogOpenOptions, LogSettings, Replication, Stop};
 use ottla_records::build::{BatchBuilder, BatchSpec};
 use ottla_records::compress::Compression;
 use ottla_system::Scratch;
-use ottla_types::Uuid;
 use ottla_types::clock::ManualClock;
 use ottla_types::topics::SHARE_GROUP_STATE;
+use ottla_types::{NodeId, Uuid};
 use std::sync::Arc;
 
 const OWN: NodeId = 1;
@@ -33,8 +34,8 @@ const FIRST_FETCH: FetchPartition = FetchPartition {
     report: None,
 };
 
-fn longer(end: Offset, last_epoch: LeaderEpoch, has_leaders_records: bool) -> Option<LogReport> {
-    Some(LogReport::Reaches {
+fn longer(end: Offset, last_epoch: LeaderEpoch, has_leaders_records: bool) -> Readiness {
+    Readiness::Reports(LogReport::Reaches {
         end,
         last_epoch,
         has_leaders_records,
@@ -49,6 +50,25 @@ fn response(records: Bytes, high_watermark: Offset, log_start: Offset) -> Fetche
         log_start,
         ..Fetched::default()
     }
+}
+
+fn take(partition: &Partition, epoch: LeaderEpoch, step: &Step, now: Timestamp) -> Result<FollowerProgress, Rejection> {
+    partition.flush_before(partition.take_step(epoch, step, now)?, now)
+}
+
+fn append(
+    partition: &Partition,
+    epoch: LeaderEpoch,
+    fetched: &Fetched,
+    now: Timestamp,
+) -> Result<FollowerProgress, Rejection> {
+    take(partition, epoch, &Step::Append(fetched.clone()), now)
+}
+
+/// The leader's log begins at `start`, after the end of this one.
+fn start_over(partition: &Partition, epoch: LeaderEpoch, start: Offset) {
+    let (range, skips_tier) = (Range { start, end: start }, false);
+    take(partition, epoch, &Step::Adjust { range, skips_tier }, 0).unwrap();
 }
 
 /// A log of ten records.
@@ -88,14 +108,14 @@ fn a_replica_that_may_be_elected_keeps_its_whole_log() {
         });
         // The leader must not add the replica to the ISR before the doubtful records are truncated.
         assert_eq!(
-            partition.follower_progress(1).unwrap().is_to_be_cut,
+            take(&partition, 1, &Step::LookUp, 0).unwrap().readiness == Readiness::ToBeCut,
             kept == 5,
             "{case}"
         );
         // Truncation is refused while the controller may elect this replica.
-        let _ = partition.append_fetched(1, &nothing_new, 0);
-        let progress = partition.follower_progress(1).unwrap();
-        assert_eq!((progress.end, progress.is_to_be_cut), (5, false), "{case}");
+        let _ = append(&partition, 1, &nothing_new, 0);
+        let progress = take(&partition, 1, &Step::LookUp, 0).unwrap();
+        assert_eq!((progress.end, progress.readiness), (5, Readiness::Ready), "{case}");
         assert_eq!(partition.log().end_offset(), kept, "{case}");
     }
 }
@@ -135,21 +155,21 @@ fn a_follower_that_may_have_missed_a_tombstone_copies_the_compacted_log_again_on
         let partition = Partition::new("t".into(), Uuid::ONE, 0, log, brokers);
         // The partition is idle, so the replica gets no fetch response while it is in the ISR.
         partition.follow_metadata(&with_isr(&[LEADER]));
-        partition.append_fetched(1, &fetched(0, 1), 0).unwrap();
+        append(&partition, 1, &fetched(0, 1), 0).unwrap();
         partition.follow_metadata(&with_isr(&[LEADER, OWN]));
         partition.follow_metadata(&with_isr(isr));
-        let progress = partition.append_fetched(1, &fetched(next, 10), now);
+        let progress = append(&partition, 1, &fetched(next, 10), now);
         assert_eq!(progress.ok().map(|progress| progress.end), end, "{case}");
         if end == Some(0) {
             // The leader's high watermark is 0, as after a start without its checkpoint.
-            let ends = [2, 5, 9].map(|offset| partition.append_fetched(1, &fetched(offset, 0), now).unwrap().end);
+            let ends = [2, 5, 9].map(|offset| append(&partition, 1, &fetched(offset, 0), now).unwrap().end);
             assert_eq!(ends, [3, 6, 10], "the new copy passes all gaps");
             partition.follow_metadata(&metadata::Partition {
                 leader: 3,
                 leader_epoch: 2,
                 ..with_isr(&[3])
             });
-            let end = partition.append_fetched(2, &fetched(15, 0), now).unwrap().end;
+            let end = append(&partition, 2, &fetched(15, 0), now).unwrap().end;
             assert_eq!(end, 0, "but not those of another leader");
         }
     }
@@ -181,7 +201,12 @@ fn uncommitted_batches_of_a_mirror_may_lack_records() {
         let mut records = Vec::new();
         ottla_records::restored::fill(&mut records, 10..15);
         records[12..16].copy_from_slice(&i32::to_be_bytes(batch_epoch));
-        let progress = partition.append_fetched(1, &response(records.into(), high_watermark, 0), Timestamp::MAX);
+        let progress = append(
+            &partition,
+            1,
+            &response(records.into(), high_watermark, 0),
+            Timestamp::MAX,
+        );
         assert_eq!(progress.ok().map(|progress| progress.end), end, "{case}");
     }
 }
@@ -198,7 +223,7 @@ fn an_odd_timestamp_causes_no_copy_if_the_leader_has_all_tombstones() {
                 has_all_tombstones,
                 ..response(record_at(5), 6, 0)
             };
-            assert_eq!(partition.append_fetched(1, &fetched, now).unwrap().end, end, "{now}");
+            assert_eq!(append(&partition, 1, &fetched, now).unwrap().end, end, "{now}");
         }
     }
 }
@@ -220,17 +245,17 @@ fn a_copy_that_has_stood_still_for_longer_than_tombstones_are_kept_begins_anew()
     let folder = Scratch::make().unwrap();
     let partition = returning(&folder, true);
     let retention_ms = partition.log().settings().delete_retention_ms;
-    let append = |offset, now| {
+    let end_after = |offset, now| {
         let fetched = response(record_at(offset), 100, 0);
-        partition.append_fetched(1, &fetched, now).unwrap().end
+        append(&partition, 1, &fetched, now).unwrap().end
     };
     let mut now = retention_ms;
-    assert_eq!(append(5, now), 0);
-    for (copy, end) in [(1, 0), (2, 0), (MAX_COPIES, 10)] {
-        assert_eq!([append(2, now), append(5, now + retention_ms)], [3, 6], "{copy}");
+    assert_eq!(end_after(5, now), 0);
+    for (copy, end) in [(1, 0), (2, 0), (3, 10)] {
+        assert_eq!([end_after(2, now), end_after(5, now + retention_ms)], [3, 6], "{copy}");
         now += 2 * retention_ms + 1;
         // The first response after the pause was sent before it, and has no gap.
-        assert_eq!([append(6, now), append(9, now)], [7, end], "{copy}");
+        assert_eq!([end_after(6, now), end_after(9, now)], [7, end], "{copy}");
     }
 }
 
@@ -239,14 +264,14 @@ fn responses_that_a_copy_cannot_append_do_not_count_as_progress() {
     let folder = Scratch::make().unwrap();
     let partition = returning(&folder, true);
     let retention_ms = partition.log().settings().delete_retention_ms;
-    let append = |records, now| {
+    let end_after = |records, now| {
         let fetched = response(records, 100, 0);
-        partition.append_fetched(1, &fetched, now).unwrap().end
+        append(&partition, 1, &fetched, now).unwrap().end
     };
-    assert_eq!([5, 2].map(|offset| append(record_at(offset), retention_ms)), [0, 3]);
+    assert_eq!([5, 2].map(|offset| end_after(record_at(offset), retention_ms)), [0, 3]);
     // A batch of a later leader epoch is not appended.
-    assert_eq!(append(record_of_epoch(3, 2), 2 * retention_ms), 3);
-    assert_eq!(append(record_at(5), 3 * retention_ms), 0);
+    assert_eq!(end_after(record_of_epoch(3, 2), 2 * retention_ms), 3);
+    assert_eq!(end_after(record_at(5), 3 * retention_ms), 0);
 }
 
 #[test]
@@ -307,10 +332,10 @@ fn uncommitted_records_below_the_start_of_the_leader_leave_no_open_transaction_b
                 log_start,
                 is_leader_damaged: false,
             };
-            partition.cut_diverging(1, theirs, 0).unwrap();
+            take(&partition, 1, &Step::Cut(theirs), 0).unwrap();
         } else {
             let nothing_new = response(Bytes::new(), end, log_start);
-            partition.append_fetched(1, &nothing_new, 0).unwrap();
+            append(&partition, 1, &nothing_new, 0).unwrap();
         }
         assert_eq!((log.log_start(), log.end_offset()), (3, 3), "{own_end}");
         assert_eq!(log.ongoing_transactions(), [], "{own_end}");
@@ -348,7 +373,7 @@ fn a_returning_replica_fetches_the_uncommitted_end_of_a_compacted_log_again() {
             ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
         });
         let fetched = response(Bytes::new(), high_watermark, 0);
-        assert_eq!(partition.append_fetched(1, &fetched, 0).unwrap().end, end, "{case}");
+        assert_eq!(append(&partition, 1, &fetched, 0).unwrap().end, end, "{case}");
     }
 }
 
@@ -367,7 +392,7 @@ fn a_follower_truncates_to_the_smaller_end_offset_of_the_common_epoch() {
             is_leader_damaged: false,
             log_start: 0,
         };
-        assert_eq!(divergence_offset(own, theirs), expected, "{case}");
+        assert_eq!(theirs.offset(own), expected, "{case}");
     }
 }
 
@@ -382,7 +407,7 @@ fn a_follower_gives_up_no_records_for_a_leader_that_lacks_some() {
             is_leader_damaged,
             ..response(record_at(5), 6, 0)
         };
-        partition.append_fetched(1, &fetched, Timestamp::MAX).unwrap();
+        append(&partition, 1, &fetched, Timestamp::MAX).unwrap();
         let first = partition.log().header_at(0).filter(|header| header.base_offset == 0);
         assert_eq!(first.iter().count(), kept, "{case}");
     }
@@ -393,7 +418,7 @@ fn an_uncommitted_end_before_a_gap_is_fetched_again_once_whatever_the_leader_has
     let folder = Scratch::make().unwrap();
     let partition = returning(&folder, false);
     let fetched = |offset| response(record_at(offset), 0, 0);
-    let ends = [5, 0, 5].map(|offset| partition.append_fetched(1, &fetched(offset), 0).unwrap().end);
+    let ends = [5, 0, 5].map(|offset| append(&partition, 1, &fetched(offset), 0).unwrap().end);
     assert_eq!(ends, [0, 1, 6]);
 }
 
@@ -439,7 +464,7 @@ fn the_snapshots_of_share_groups_are_flushed_before_the_records_that_they_replac
         let partition = returning_in(topic, &folder, false);
         for (records, log_start) in [(record_at(1), 0), (Bytes::new(), 1)] {
             let fetched = response(records, 2, log_start);
-            partition.append_fetched(1, &fetched, 0).unwrap();
+            append(&partition, 1, &fetched, 0).unwrap();
         }
         let log = partition.log();
         assert_eq!((log.log_start(), log.recovery_point()), (1, flushed), "{topic}");
@@ -452,9 +477,9 @@ fn a_follower_that_begins_anew_flushes_the_snapshots_of_share_groups_before_it_j
         let folder = Scratch::make().unwrap();
         let partition = returning_in(topic, &folder, false);
         for start in [5, 9] {
-            partition.start_over(1, start, 0).unwrap();
+            start_over(&partition, 1, start);
             let fetched = response(record_at(start), start + 1, start);
-            partition.append_fetched(1, &fetched, 0).unwrap();
+            append(&partition, 1, &fetched, 0).unwrap();
             assert_eq!(partition.log().recovery_point() > start, is_flushed, "{topic}");
         }
     }
@@ -472,7 +497,7 @@ fn a_leader_with_holes_still_passes_on_what_was_deleted() {
         is_leader_damaged: true,
         ..response(record_at(1), 2, sent.start)
     };
-    assert_eq!(partition.append_fetched(1, &fetched, 0).unwrap().log_start, 2);
+    assert_eq!(append(&partition, 1, &fetched, 0).unwrap().log_start, 2);
 }
 
 #[test]
@@ -500,7 +525,7 @@ fn an_empty_log_forgets_a_transaction_whose_marker_it_may_have_missed() {
     log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
     log.advance_log_start(2).unwrap();
     let fetched = response(record_at(5), 6, 2);
-    partition.append_fetched(1, &fetched, Timestamp::MAX).unwrap();
+    append(&partition, 1, &fetched, Timestamp::MAX).unwrap();
     assert_eq!(log.ongoing_transactions(), []);
 }
 
@@ -516,12 +541,12 @@ fn records_that_were_replaced_under_another_leader_are_not_acknowledged() {
         });
     };
     elect(OWN, 2);
-    let uncommitted = partition.uncommitted_end().unwrap();
+    let uncommitted = partition.state().uncommitted_end().unwrap();
     elect(OWN, 3);
     assert_eq!(partition.is_committed(uncommitted), Ok(false));
     elect(LEADER, 4);
     // The other leader has deleted its records at these offsets, so no leader epoch shows that they were different.
-    partition.start_over(4, 1, 0).unwrap();
+    start_over(&partition, 4, 2);
     elect(OWN, 5);
     assert_eq!(partition.is_committed(uncommitted), Err(ErrorCode::NotLeaderOrFollower));
 }
@@ -537,8 +562,8 @@ fn an_eligible_replica_waits_for_newer_metadata_before_it_accepts_a_gap() {
         ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
     });
     let fetched = response(record_at(5), 6, 0);
-    let accepted_at = (0..100).find(|_| partition.append_fetched(1, &fetched, Timestamp::MAX).is_ok());
-    assert_eq!(accepted_at, Some(MAX_REFUSALS));
+    let accepted_at = (0..100).find(|_| append(&partition, 1, &fetched, Timestamp::MAX).is_ok());
+    assert_eq!(accepted_at, Some(10));
 }
 
 #[test]
@@ -546,8 +571,11 @@ fn a_follower_whose_records_are_all_doubtful_is_ahead_of_an_empty_leader() {
     let folder = Scratch::make().unwrap();
     let partition = returning(&folder, false);
     partition.log().degrade(Health::doubtful(0)).unwrap();
-    let progress = partition.answer_comparison(1, EMPTY_LEADER).unwrap();
-    assert!(matches!(progress.report, Some(LogReport::Reaches { end: 1, .. })));
+    let progress = take(&partition, 1, &Step::Compare(EMPTY_LEADER), 0).unwrap();
+    assert!(matches!(
+        progress.readiness,
+        Readiness::Reports(LogReport::Reaches { end: 1, .. })
+    ));
     assert_eq!(progress.end, 0, "these records must not take it into the ISR");
 }
 
@@ -585,12 +613,12 @@ fn a_follower_without_the_last_epoch_of_the_leader_is_ahead_if_it_has_committed_
             high_watermark: 2,
         };
         assert_eq!(
-            partition.answer_comparison(3, theirs).unwrap().report,
+            take(&partition, 3, &Step::Compare(theirs), 0).unwrap().readiness,
             longer(6, 2, has_all)
         );
         // The leader would ignore a report without an epoch.
         assert_eq!(
-            partition.answer_comparison(3, EMPTY_LEADER).unwrap().report,
+            take(&partition, 3, &Step::Compare(EMPTY_LEADER), 0).unwrap().readiness,
             longer(6, 2, false)
         );
     }
@@ -614,7 +642,7 @@ fn a_replica_that_is_being_added_flushes_its_copy_once_it_has_caught_up() {
     let partition = being_added(&folder);
     let flushed = [1, 2, 3].map(|offset| {
         let fetched = response(record_at(offset), 3, 0);
-        partition.append_fetched(1, &fetched, 0).unwrap();
+        append(&partition, 1, &fetched, 0).unwrap();
         partition.log().recovery_point()
     });
     assert_eq!(flushed, [0, 3, 3]);
@@ -625,12 +653,12 @@ fn a_replica_that_is_being_added_does_not_fetch_on_if_its_copy_cannot_be_flushed
     let folder = Scratch::make().unwrap();
     let partition = being_added(&folder);
     let fetched = |offset| response(record_at(offset), 3, 0);
-    partition.append_fetched(1, &fetched(1), 0).unwrap();
+    append(&partition, 1, &fetched(1), 0).unwrap();
     // The open segment still takes records, but the folder cannot be flushed.
     std::fs::remove_dir_all(folder.path().join("t-0")).unwrap();
-    assert!(partition.append_fetched(1, &fetched(2), 0).is_err());
+    assert!(append(&partition, 1, &fetched(2), 0).is_err());
     assert_eq!(partition.log().end_offset(), 3);
-    assert!(partition.follower_progress(1).is_err());
+    assert!(take(&partition, 1, &Step::LookUp, 0).is_err());
 }
 
 #[test]
@@ -649,8 +677,8 @@ fn batches_before_a_bad_one_are_flushed_before_the_next_fetch_confirms_them() {
         let mut records = [record_at(1), record_at(2)].concat();
         *records.last_mut().unwrap() ^= 1;
         let fetched = response(records.into(), 2, 0);
-        assert!(partition.append_fetched(1, &fetched, 0).is_err());
-        assert_eq!(partition.follower_progress(1).unwrap().end, 2);
+        assert!(append(&partition, 1, &fetched, 0).is_err());
+        assert_eq!(take(&partition, 1, &Step::LookUp, 0).unwrap().end, 2);
         assert_eq!(partition.log().recovery_point(), 2, "{is_being_added}");
     }
 }
@@ -683,7 +711,7 @@ fn a_log_that_is_cut_within_its_compacted_part_is_copied_again() {
             log_start: 0,
             is_leader_damaged,
         };
-        assert_eq!(partition.cut_diverging(1, theirs, 0).unwrap().end, end);
+        assert_eq!(take(&partition, 1, &Step::Cut(theirs), 0).unwrap().end, end);
     }
 }
 
@@ -703,17 +731,14 @@ fn a_replica_cuts_committed_records_only_after_it_has_left_the_isr() {
             leader_epoch: 1,
             ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], isr)
         });
-        let _ = partition.cut_diverging(
-            1,
-            Diverging {
-                high_watermark: 0,
-                epoch: 0,
-                end,
-                log_start: 0,
-                is_leader_damaged: false,
-            },
-            0,
-        );
+        let theirs = Diverging {
+            high_watermark: 0,
+            epoch: 0,
+            end,
+            log_start: 0,
+            is_leader_damaged: false,
+        };
+        let _ = take(&partition, 1, &Step::Cut(theirs), 0);
         assert_eq!(partition.log().end_offset(), expected);
     }
 }
@@ -727,7 +752,7 @@ fn a_copy_of_flushed_records_is_flushed_before_the_replica_joins_the_isr() {
     log.truncate_fully_and_start_at(0, 0).unwrap();
     let flushed = [0, 1, 2].map(|offset| {
         let fetched = response(record_at(offset), 2, 0);
-        partition.append_fetched(1, &fetched, 0).unwrap();
+        append(&partition, 1, &fetched, 0).unwrap();
         log.recovery_point()
     });
     assert_eq!(flushed, [0, 2, 2]);
@@ -738,8 +763,8 @@ fn a_response_is_not_appended_after_doubtful_records_were_cut() {
     let folder = Scratch::make().unwrap();
     let partition = doubtful(&folder);
     partition.follow_metadata(&follows_with(Uuid::ONE, vec![LEADER]));
-    let _ = partition.append_fetched(1, &response(record_of_epoch(10, 0), 11, 0), 0);
-    assert_eq!(partition.follower_progress(1).unwrap().end, 5);
+    let _ = append(&partition, 1, &response(record_of_epoch(10, 0), 11, 0), 0);
+    assert_eq!(take(&partition, 1, &Step::LookUp, 0).unwrap().end, 5);
 }
 
 #[test]
@@ -797,7 +822,7 @@ fn a_follower_that_is_elected_during_its_repair_knows_that_its_last_batch_is_dam
     let partition = damaged(&folder, 9, 65);
     partition.log().advance_high_watermark(10);
     assert!(partition.finds_damage(0, u32::MAX));
-    assert_eq!(partition.follower_progress(1).unwrap().end, 10);
+    assert_eq!(take(&partition, 1, &Step::LookUp, 0).unwrap().end, 10);
     partition.follow_metadata(&metadata::Partition {
         leader: OWN,
         leader_epoch: 2,

@@ -32,7 +32,7 @@ impl Partition {
     /// progress.
     fn read_log(&self, reading: &ReadRequest) -> Result<PartitionData, ErrorCode> {
         let wanted = &reading.wanted;
-        let role = self.check_epoch(wanted.current_leader_epoch)?;
+        let role = self.role().check_epoch(wanted.current_leader_epoch)?;
         if !role.leads {
             if let Some(follower) = reading.follower {
                 let question = self.compare_with(follower, wanted);
@@ -41,10 +41,10 @@ impl Partition {
             self.check_may_serve_as_follower(reading)?;
         }
         let log = if let Some(follower) = reading.follower {
-            self.check_follower(follower.id, wanted.current_leader_epoch)?;
+            self.state().check_follower(follower.id, wanted.current_leader_epoch)?;
             self.log()
         } else {
-            self.log_for_clients()?
+            self.state().log_for_clients()?
         };
         // Taken before the read: a follower is caught up if it has everything that was there when its fetch began.
         let end = log.end_offset();
@@ -84,7 +84,7 @@ impl Partition {
         end: Offset,
     ) -> Result<Option<FileRange>, ErrorCode> {
         let offset = reading.wanted.offset;
-        let is_held_back = self.is_held_back(follower.id);
+        let is_held_back = self.state().is_held_back(follower.id);
         let max_bytes = if is_held_back { 0 } else { reading.max_bytes };
         let at_least_one = reading.at_least_one && !is_held_back;
         let read = match log.read(offset, max_bytes, at_least_one, reading.upto.offset_in(log)) {
@@ -104,8 +104,8 @@ impl Partition {
                 return Err(self.read_failed(ReadError::Corrupt, offset));
             }
             // This very fetch may have shown that the follower has caught up. It then has to read again.
-            if is_held_back && !self.is_held_back(follower.id) {
-                self.followers_waiting.wake();
+            if is_held_back && !self.state().is_held_back(follower.id) {
+                self.waiters.appended.wake();
             }
         }
         read.map_err(|error| self.read_failed(error, offset))
@@ -196,12 +196,10 @@ impl Partition {
     }
 
     fn check_may_serve_as_follower(&self, reading: &ReadRequest) -> Result<(), ErrorCode> {
-        // During a comparison or a copy, an offset that is missing here must not make a consumer reset its position.
-        // Neither must the high watermark go back because a damaged replica is copied again.
         let lacks_records = self.brokers.placements.lacks(&(self.topic_id, self.index));
         let state = self.state();
-        let is_behind = !state.is_in_isr && (lacks_records || reading.wanted.offset > state.log.end_offset());
-        if !reading.any_replica || state.comparison.is_some() || is_behind {
+        let lacks_records = lacks_records || reading.wanted.offset > state.log.end_offset();
+        if !reading.any_replica || !self.machine().may_serve_as_follower(lacks_records) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         Ok(())

@@ -85,7 +85,7 @@ impl ReplicaManager {
         };
         let replica = (partition.topic_id, partition.index);
         let directory = moving.copy.dir.id();
-        if let Some(directory) = directory.filter(|directory| partition.is_expected_elsewhere(*directory)) {
+        if let Some(directory) = directory.filter(|directory| partition.state().is_expected_elsewhere(*directory)) {
             // The controller must know the new log dir first. Otherwise, if that dir is lost after the replacement,
             // this replica would begin anew in the old one and could be elected without its records. The other replicas
             // would then truncate theirs.
@@ -100,7 +100,7 @@ impl ReplicaManager {
         }
         let replaced = partition.replace_log(|| {
             let placed = self.dirs.take_place(moving, now)?;
-            Ok(placed.then(|| moving.copy.log.clone()))
+            Ok::<_, Rejection>(placed.then(|| moving.copy.log.clone()))
         });
         if !replaced? {
             return Ok(0);

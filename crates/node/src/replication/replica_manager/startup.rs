@@ -115,7 +115,7 @@ impl ReplicaManager {
 
     /// Creates the logs of replicas that may be elected but have no folder, unless they are known to be `lost`. Usually the folder
     /// was never created. But a power failure or a restored backup may have taken it without a trace, so such a log is compared with
-    /// the others before it leads alone (`log_comparison.rs`). Returns those of last leaders that must be created later.
+    /// the others before it leads alone (`machine/election.rs`). Returns those of last leaders that must be created later.
     fn create_missing(
         &self,
         topics: &KnownTopics<'_>,
@@ -211,7 +211,7 @@ impl ReplicaManager {
     }
 
     /// Marks a log that may lack its latest records. Without the mark it would count as truncated, and wait for the other
-    /// replicas even if they are in the same state (`placements.rs`).
+    /// replicas even if they are in the same state (`machine/lacking.rs`).
     fn doubt_end(&self, image: &Image, (topic_id, index): (Uuid, PartitionId)) {
         let Some(topic) = image.topic_by_id(topic_id) else {
             return;

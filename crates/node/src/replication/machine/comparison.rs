@@ -1,9 +1,10 @@
 //! Decides whether a leader that compares logs serves, waits or hands over.
 //!
-//! Pure: the caller passes the facts about the leader's log, the fetches of the followers, and the time.
+//! Followers that stay away for `replica.lag.time.max.ms` are still waited for in two cases: the leader is known to
+//! lack records that no other follower has, or their broker was running and too few others have shown their logs.
 
 use crate::replication::fetch_tags::{LogReport, Question};
-use crate::replication::leader::FollowerFetch;
+use crate::replication::leader::{ActiveBrokers, FollowerFetch};
 use ottla_types::clock::Uptime;
 use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{LeaderEpoch, NodeId, Offset};
@@ -19,7 +20,7 @@ const SILENCE_MS: i64 = 5_000;
 
 /// The leader's log when the comparison began.
 #[derive(Debug)]
-pub(super) struct OwnLog {
+pub(super) struct LeadersLog {
     /// The leader epoch at the end of the log; -1 if there is none.
     pub epoch: LeaderEpoch,
     pub end: Offset,
@@ -38,23 +39,31 @@ pub(super) struct OwnLog {
 }
 
 /// The inputs of a verdict besides the logs.
-pub(super) struct Circumstances {
+#[derive(Debug)]
+pub(crate) struct Circumstances {
     pub now: Uptime,
     /// `replica.lag.time.max.ms`.
     pub max_ms: i64,
     /// The number of other replicas.
     pub followers: usize,
+    /// The followers whose brokers are running.
+    pub active: ActiveBrokers,
     /// The followers for which the leader may wait without a time limit.
     pub may_return: Vec<NodeId>,
-    /// How many followers must have shown that they have no more, before a running one is passed over.
-    pub witnesses: usize,
+    /// Whether the leader is the only member of the ISR, and proposes no other.
+    pub is_alone: bool,
+    pub min_insync_replicas: usize,
+    /// Whether the leader's log is doubtful by now.
+    pub is_doubtful: bool,
+    /// Whether the metadata version lets a leader report its log as lost.
+    pub can_step_aside: bool,
 }
 
 /// The leader's own log, and what it has learned of the others so far.
 #[derive(Debug)]
-pub(crate) struct Comparison {
+pub(super) struct Comparison {
     leader_epoch: LeaderEpoch,
-    own: OwnLog,
+    own: LeadersLog,
     began: Uptime,
     /// The follower that is waited for beyond the time limit.
     pub awaited: Option<NodeId>,
@@ -93,7 +102,7 @@ pub(super) enum Verdict {
 }
 
 impl Comparison {
-    pub(super) fn new(own: OwnLog, leader_epoch: LeaderEpoch, began: Uptime) -> Comparison {
+    pub(super) fn new(own: LeadersLog, leader_epoch: LeaderEpoch, began: Uptime) -> Comparison {
         Comparison {
             leader_epoch,
             own,
@@ -104,14 +113,25 @@ impl Comparison {
         }
     }
 
-    /// Whether to serve, wait or hand over. `may_join` tells whether the controller would take the sender of a fetch
-    /// into the ISR.
-    pub(super) fn verdict(&self, given: &Circumstances, may_join: impl Fn(&FollowerFetch) -> bool) -> Verdict {
+    /// Whether to serve, wait or hand over.
+    pub(super) fn verdict(&mut self, given: &Circumstances) -> Verdict {
+        // A follower in the ISR could be elected, and would lack the records that this broker accepted meanwhile.
+        if !given.is_alone {
+            return Verdict::Wait;
+        }
+        given.active.keys().for_each(|running| self.note_running(*running));
+        let may_join = |fetch: &FollowerFetch| fetch.may_join(&given.active);
         if self.is_loss_accepted {
             return self.timed_verdict(0, given.now, 0, may_join);
         }
         let verdict = self.timed_verdict(given.followers, given.now, given.max_ms, may_join);
-        let running = self.indispensable(given.witnesses, |id| given.may_return.contains(&id));
+        // So many followers must have shown that they have no more, before a running one is passed over. A leader that
+        // is known to lack records needs at least one: its time may have run out while it was too busy for fetches.
+        let witnesses = given
+            .min_insync_replicas
+            .saturating_sub(1)
+            .max(given.is_doubtful.into());
+        let running = self.indispensable(witnesses, |id| given.may_return.contains(&id));
         let is_needed = |id: &NodeId| is_switched_on(Rule::AwaitMissing) && self.may_have_missing(*id, &verdict);
         running
             .filter(|_| matches!(verdict, Verdict::Serve))
@@ -127,7 +147,7 @@ impl Comparison {
     }
 
     /// Notes that the broker of a follower is running.
-    pub(super) fn note_running(&mut self, follower: NodeId) {
+    fn note_running(&mut self, follower: NodeId) {
         self.followers.entry(follower).or_default();
     }
 
@@ -248,7 +268,7 @@ impl Comparison {
     }
 
     /// Ends the wait for absent followers, because an administrator has given their records up.
-    pub(in crate::replication) fn accept_loss(&mut self) {
+    pub(super) fn accept_loss(&mut self) {
         self.is_loss_accepted = true;
     }
 
@@ -271,7 +291,7 @@ mod tests {
 
     /// The leader has begun epoch 9 at offset 100, and its last record has epoch 4.
     fn comparison() -> Comparison {
-        let own = OwnLog {
+        let own = LeadersLog {
             epoch: 4,
             end: 100,
             start: 0,
