@@ -7,53 +7,77 @@ use std::ops::Range;
 const MAX_RANGES: usize = 1_000;
 
 /// How certain the end of a log is. A later variant is worse.
+///
+/// A log that is worse than `Unproven` is called *short*. Whatever it has from `from` on is cut off before it follows a
+/// leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Health {
     #[default]
     Whole,
     /// An unflushed end may be gone. The log is compared with the other replicas before it leads alone.
     Unproven,
-    /// The log is known to have reached `until`, which may be 0. Whatever it has from `from` on is cut off before it
-    /// follows a leader.
-    Short { until: Offset, from: Offset },
+    /// The records from `from` on may be wrong, although none is known to be missing.
+    Doubtful { from: Offset },
+    /// The log is known to have reached `until`, and lacks records from `from` on.
+    LostEnd { until: Offset, from: Offset },
+    /// A restored copy: its records are right, but any number of later ones may be missing.
+    OldCopy,
+    /// An old copy whose records from `from` on may be wrong, too.
+    DoubtfulOldCopy { from: Offset },
 }
 
 impl Health {
-    /// An old copy: its records are right, but any number of later ones may be missing.
-    pub const OLD_COPY: Health = Health::Short {
-        until: Offset::MAX,
-        from: Offset::MAX,
-    };
-
+    /// The name in log lines, which does not tell the kinds of short logs apart.
     pub fn name(self) -> &'static str {
         match self {
             Health::Whole => "whole",
             Health::Unproven => "unproven",
-            Health::Short { .. } => "short",
+            _ => "short",
         }
     }
 
-    /// A log that is certain only below this offset, although no record is known to be missing.
     pub fn doubtful(from: Offset) -> Health {
-        Health::Short { until: 0, from }
+        Health::Doubtful { from }
+    }
+
+    /// The short log that has this `former_end` and this `certain_below`. The manifest stores these two numbers.
+    pub(crate) fn short(until: Offset, from: Offset) -> Health {
+        match (until, from) {
+            (..=0, _) => Health::Doubtful { from },
+            (Offset::MAX, Offset::MAX) => Health::OldCopy,
+            (Offset::MAX, _) => Health::DoubtfulOldCopy { from },
+            _ => Health::LostEnd { until, from },
+        }
+    }
+
+    /// The offset that a short log is known to have reached: 0 if no record is known to be missing, and `Offset::MAX`
+    /// for an old copy. `None` if the log is not short.
+    pub(crate) fn former_end(self) -> Option<Offset> {
+        match self {
+            Health::Whole | Health::Unproven => None,
+            Health::Doubtful { .. } => Some(0),
+            Health::LostEnd { until, .. } => Some(until),
+            Health::OldCopy | Health::DoubtfulOldCopy { .. } => Some(Offset::MAX),
+        }
     }
 
     /// `Offset::MAX` if nothing has to be cut off.
-    pub(crate) fn certain_below(self) -> Offset {
-        if let Health::Short { from, .. } = self {
-            from
-        } else {
-            Offset::MAX
+    pub(crate) fn certain_below(mut self) -> Offset {
+        self.cut_mut().map_or(Offset::MAX, |from| *from)
+    }
+
+    /// The offset from which records have to be cut off, if there is one.
+    pub(crate) fn cut_mut(&mut self) -> Option<&mut Offset> {
+        match self {
+            Health::Whole | Health::Unproven | Health::OldCopy => None,
+            Health::Doubtful { from } | Health::LostEnd { from, .. } | Health::DoubtfulOldCopy { from } => Some(from),
         }
     }
 
     fn worse(self, other: Health) -> Health {
-        match self.max(other) {
-            Health::Short { until, .. } => Health::Short {
-                until,
-                from: self.certain_below().min(other.certain_below()),
-            },
-            health => health,
+        match self.former_end().max(other.former_end()) {
+            Some(until) => Health::short(until, self.certain_below().min(other.certain_below())),
+            None => self.max(other),
         }
     }
 }
@@ -97,7 +121,7 @@ impl Integrity {
             Event::Replayed => self.replay_from = None,
             Event::Deleted(start) => {
                 self.remove(Offset::MIN..start);
-                if let Health::Short { from, .. } = &mut self.health {
+                if let Some(from) = self.health.cut_mut() {
                     *from = start.max(*from);
                 }
             }
@@ -145,6 +169,22 @@ impl Integrity {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn two_findings_add_up_to_the_longest_former_end_and_the_earliest_cut() {
+        use Health::*;
+        let lost = |until, from| LostEnd { until, from };
+        for (one, other, expected) in [
+            (Whole, Unproven, Unproven),
+            (Unproven, OldCopy, OldCopy),
+            (Doubtful { from: 7 }, Doubtful { from: 3 }, Doubtful { from: 3 }),
+            (Doubtful { from: 3 }, lost(9, 5), lost(9, 3)),
+            (lost(8, 4), lost(9, 5), lost(9, 4)),
+            (OldCopy, lost(9, 5), DoubtfulOldCopy { from: 5 }),
+        ] {
+            assert_eq!([one.worse(other), other.worse(one)], [expected; 2]);
+        }
+    }
 
     #[test]
     fn damaged_ranges_are_merged_and_end_with_the_deletion_of_their_records() {

@@ -27,10 +27,7 @@ impl Log {
     /// The offset that a short log is known to have reached. Unflushed records that a power failure has taken do not
     /// count. `Offset::MAX` if the log is an old copy.
     pub fn missing_until(&self) -> Option<Offset> {
-        match self.health() {
-            Health::Short { until, .. } if until > 0 => Some(until),
-            _ => None,
-        }
+        self.health().former_end().filter(|until| *until > 0)
     }
 
     /// Whether the start has found records missing or damaged, or some were given up since.

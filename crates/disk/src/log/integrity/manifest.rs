@@ -97,7 +97,7 @@ impl Manifest {
                 }
                 ("local-start", &[start]) => manifest.local_start = start,
                 ("gaps", []) => manifest.has_gaps = true,
-                ("short", &[from, until]) => manifest.integrity.health = Health::Short { until, from },
+                ("short", &[from, until]) => manifest.integrity.health = Health::short(until, from),
                 ("damaged", &[start, end]) => manifest.integrity.apply(Event::Damaged(start..end)),
                 ("replay", &[from]) => manifest.integrity.replay_from = Some(from),
                 ("may-lack-markers", []) => manifest.may_lack_markers = true,
@@ -126,8 +126,8 @@ impl Manifest {
             replay_from,
         } = &self.integrity;
         let mut text = String::from_iter(self.has_gaps.then_some("gaps\n"));
-        if let Health::Short { until, from } = health {
-            text += &format!("short {from} {until}\n");
+        if let Some(until) = health.former_end() {
+            text += &format!("short {} {until}\n", health.certain_below());
         }
         text.extend(
             damaged
@@ -292,5 +292,24 @@ impl Log {
 
     fn has_gaps(&self) -> bool {
         self.manifest.lock().has_gaps
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_kind_of_short_log_is_stored_as_two_numbers() {
+        const MAX: Offset = Offset::MAX;
+        for (health, line) in [
+            (Health::Doubtful { from: 5 }, "short 5 0\n".to_owned()),
+            (Health::LostEnd { until: 9, from: 5 }, "short 5 9\n".to_owned()),
+            (Health::OldCopy, format!("short {MAX} {MAX}\n")),
+            (Health::DoubtfulOldCopy { from: 5 }, format!("short 5 {MAX}\n")),
+        ] {
+            let manifest = Manifest::decode(&line).unwrap();
+            assert_eq!((manifest.integrity.health, manifest.notes()), (health, line));
+        }
     }
 }

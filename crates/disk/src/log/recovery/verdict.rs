@@ -128,7 +128,7 @@ pub(crate) fn assess(evidence: &Evidence) -> Verdict {
             } else {
                 0
             };
-            integrity.apply(Event::Degraded(Health::Short { until, from }));
+            integrity.apply(Event::Degraded(Health::short(until, from)));
         }
         if is_unexplained {
             integrity.apply(Event::Degraded(Health::doubtful(end)));
@@ -149,9 +149,7 @@ pub(crate) fn assess(evidence: &Evidence) -> Verdict {
     // Only records inside the log can be repaired.
     integrity.apply(Event::Deleted(log_start));
     integrity.apply(Event::Repaired(lost_end.map_or(end, |lost| lost.start)..Offset::MAX));
-    if let Health::Short { from, .. } = &mut integrity.health
-        && *from < Offset::MAX
-    {
+    if let Some(from) = integrity.health.cut_mut() {
         *from = end.max(log_start).min(*from);
     }
     if evidence.stop == Stop::PowerFailure {

@@ -195,7 +195,7 @@ impl ReplicaManager {
                 && known.is_some_and(|known| self.has_led_last(known));
             if (hosted.dir.is_backup() || is_old)
                 && known.is_some_and(|known| known.replicas.len() > 1 && self.may_lead(known))
-                && let Err(error) = log.degrade(Health::OLD_COPY)
+                && let Err(error) = log.degrade(Health::OldCopy)
             {
                 warn!(
                     "The next start will not know that {} is a backup: {error}",
@@ -238,7 +238,7 @@ impl ReplicaManager {
             // The controller's record may be that of an earlier move. So it is unknown how much the copy lacks.
             let known = image.partition(copy.log.topic_id(), copy.log.partition());
             if known.is_some_and(|known| known.replicas.len() > 1)
-                && let Err(error) = copy.log.degrade(Health::OLD_COPY)
+                && let Err(error) = copy.log.degrade(Health::OldCopy)
             {
                 error!("the copy of {name} cannot be marked as incomplete: {error}");
                 continue;

@@ -97,7 +97,7 @@ impl Case {
             Stop::PowerFailure,
         ][choose(4)];
         let is_flushed = choose(2) == 1 || matches!(stop, Stop::Clean(_));
-        let health = [Health::Whole, Health::Unproven, Health::OLD_COPY][choose(3)];
+        let health = [Health::Whole, Health::Unproven, Health::OldCopy][choose(3)];
         let evidence = Evidence {
             stop,
             is_imported: choose(2) == 1 && listed == 0,
@@ -179,7 +179,7 @@ fn each_safe_record_that_is_gone_is_repaired_or_awaited_unless_kafka_may_have_re
             let is_damaged = integrity.damaged.iter().any(|range| range.contains(&offset));
             let is_replayed = integrity.replay_from.is_some_and(|from| from <= offset);
             let is_awaited =
-                matches!(integrity.health, Health::Short { until, from } if (from..until).contains(&offset));
+                (integrity.health.certain_below()..integrity.health.former_end().unwrap_or(0)).contains(&offset);
             let is_inside = offset < case.evidence.end;
             if case.evidence.is_replicated {
                 assert_eq!(is_damaged, is_inside, "{offset} in {case:?}");
@@ -211,7 +211,7 @@ fn a_replica_is_short_if_it_lacks_a_safe_end_and_whole_only_if_nothing_can_be_mi
         } = &case.evidence;
         if *is_replicated && known.health == Health::Whole {
             let is_short = !case.safe().is_empty() && case.evidence.end < case.safe().end;
-            let awaits_records = matches!(integrity.health, Health::Short { until, .. } if until > 0);
+            let awaits_records = matches!(integrity.health, Health::LostEnd { .. });
             assert_eq!(awaits_records, is_short, "{case:?}");
             let lacks_end = losses.iter().any(|lost| lost.end > case.evidence.end);
             let is_cut = is_short || lacks_end || !case.evidence.has_identity;
