@@ -15,6 +15,7 @@
 mod advances;
 mod append;
 mod cleaner;
+mod decision_table;
 pub(crate) mod dirs;
 mod durable;
 pub(crate) mod epochs;

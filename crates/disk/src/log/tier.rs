@@ -36,7 +36,7 @@ const MAX_INDEX_ENTRIES: u64 = 16_000;
 /// Both change only under the writer lock.
 pub(super) struct TierOffsets {
     pub local_start: AtomicI64,
-    /// Not stored, so that nothing is deleted after a start or a move before the copies are known.
+    /// This is not stored. So after a start or a move, retention waits until the broker has learned of the copies again.
     copied_end: AtomicI64,
 }
 
@@ -116,7 +116,8 @@ impl Log {
         self.tier.copied_end.load(Ordering::Acquire).max(self.local_start())
     }
 
-    /// Lets retention remove the segments below `end`, unless a truncation has taken the last record, which had this epoch.
+    /// Notes that the records below `end` are in remote storage, so that retention may remove them here. `last_epoch` is
+    /// the leader epoch of the last copied record. If the log has another one there, it was truncated, and nothing changes.
     pub fn set_copied_end(&self, end: Offset, last_epoch: Option<LeaderEpoch>) {
         if end != self.copied_end() {
             let _writer = self.writer();
@@ -139,7 +140,8 @@ impl Log {
         }
     }
 
-    /// A replay of the producers needs the batches on this disk, and the later snapshots of a doubtful log may be wrong.
+    /// The offset below which retention may remove local segments. It removes none while the producers must be replayed
+    /// from the local batches, or while the log is doubtful, because its later producer snapshots may be wrong.
     pub(super) fn removable_below(&self) -> Offset {
         if self.needs_replay() || self.doubtful_from().is_some() {
             self.local_start()
@@ -231,8 +233,8 @@ impl Log {
         true
     }
 
-    /// Reads a whole segment. Its indexes are built anew, because no checksum covers those on the disk, and nothing would
-    /// repair a copy.
+    /// Verifies a segment for its upload, and builds new indexes for it. The local indexes have no checksum, and a damaged
+    /// index in remote storage would never be repaired.
     pub fn prepare_copy(&self, offsets: Range<Offset>, now: Timestamp) -> Result<ClosedSegment, ReadError> {
         // Otherwise a power failure could give the offsets of the copy to other records.
         self.flush(offsets.end, now).map_err(|_| has_changed())?;
@@ -293,7 +295,7 @@ impl Log {
         Ok(closed)
     }
 
-    /// What a replica needs that begins at the base offset of one of this log's segments.
+    /// The leader epochs and producers for a replica whose local log begins at `offset`, the base offset of a segment.
     pub(super) fn boundary_at(&self, offset: Offset, now: Timestamp) -> Result<TierBoundary, Rejection> {
         let local_start = self.local_start();
         let mut epochs = self.leader_epochs();
@@ -327,7 +329,8 @@ impl Log {
         Ok(())
     }
 
-    /// After a crash before the local start is stored, the log ends at the gap, and is empty again.
+    /// Moves an empty log to the end of the boundary. If the broker crashes before the new local start is stored, recovery
+    /// ends the log at the gap before the new segment, so the log is empty again.
     fn skip_tier(&self, writer: &mut Writer, boundary: &TierBoundary, now: Timestamp) -> io::Result<()> {
         let Range { start, end } = boundary.offsets;
         let mut epochs = Epochs::new(boundary.epochs.clone());
@@ -347,8 +350,8 @@ impl Log {
         self.delete_below(writer, end, now).map(drop)
     }
 
-    /// Flushes the producer snapshot at a new local start, which nothing could rebuild. No other flush covers it if the segment
-    /// before it was flushed while it was still active.
+    /// Flushes the producer snapshot at a new local start, because it cannot be rebuilt once the earlier segments are gone.
+    /// `flush` misses that snapshot if it has flushed the previous segment before the roll.
     pub(super) fn flush_boundary(&self, local_start: Offset) -> io::Result<()> {
         if self.log_start() < local_start {
             replace::sync_file(&self.folder.file(local_start, folder::SNAPSHOT))?;

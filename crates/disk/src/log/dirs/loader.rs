@@ -2,6 +2,7 @@
 
 use crate::log::dirs::dir::{COPY, DELETE, Dir, FolderName, STRAY};
 use crate::log::dirs::dir_move::mark_as_replaced;
+use crate::log::dirs::survivor::{self, Candidate, Survivor};
 use crate::log::dirs::table::Broken;
 use crate::log::dirs::{HostedLog, LogDirs};
 use crate::log::integrity::extents::Extent;
@@ -78,6 +79,36 @@ pub struct LoadReport {
     pub warnings: Vec<String>,
 }
 
+impl LoadReport {
+    fn complete_part(&self, log: &Log) -> Range<Offset> {
+        self.complete.get(&*log.path()).cloned().unwrap_or_default()
+    }
+
+    /// The facts about one of two logs of a partition. `on_record` is the log dir that the controller knows.
+    fn candidate(&self, HostedLog { log, dir }: &HostedLog, rival: &Log, on_record: Option<Uuid>) -> Candidate {
+        let Range { start, mut end } = self.complete_part(log);
+        // Until a copy is flushed, the gaps that compaction has left in it look like losses.
+        if end < log.end_offset() && shares_all_gaps(log, rival) {
+            end = log.end_offset();
+        }
+        let begins_in_time = log.log_start() <= start.max(rival.log_start());
+        // An interrupted `mv` leaves a complete copy and a part of the original. The start of an only replica does not
+        // notice the missing segments, so the two logs are compared.
+        let has_no_gaps = log.was_compacted() || shares_all_gaps(log, rival);
+        // If all records were deleted, the only epoch begins at the end.
+        let epoch = log.epoch_at(end - 1).or(log.epoch_at(end));
+        Candidate {
+            was_used: log.end_offset() > 0,
+            has_beginning: log.recovery_point() > 0 || begins_in_time,
+            overrules: on_record.is_some_and(|id| dir.id() == Some(id)) && have_diverged(log, rival),
+            // A follower that has begun at the end of its leader's log has no epochs. Then only the offsets count.
+            epoch: epoch.filter(|_| rival.latest_epoch().is_some()),
+            end,
+            is_whole: begins_in_time && has_no_gaps && !self.resized.contains(&*log.path()),
+        }
+    }
+}
+
 /// A folder to open.
 struct FoundFolder {
     dir: Arc<Dir>,
@@ -120,7 +151,7 @@ impl FoundFolder {
         let offset = |offsets: &Offsets| offsets.get(&key).copied().filter(|_| !self.is_future);
         let entry = checkpoints.roster.replicas.get(&key);
         let closed = checkpoints.closed(&key);
-        // The clean shutdown proves nothing about a folder that was put here afterwards, or that it had not opened.
+        // A clean shutdown proves nothing about a folder that was added afterwards, or that the broker could not open.
         let is_added = replication == Replication::Replicated && entry.is_none() && checkpoints.is_own_stop;
         let was_broken = entry.is_some() && closed.is_none() && checkpoints.is_own_stop;
         let entry = entry.filter(|entry| entry.topic_id == topic_id && !self.is_future);
@@ -227,8 +258,8 @@ impl Checkpoints {
         let stop = &dir.last_stop;
         let is_current = roster.is_current(&dir.last_stop);
         let cleaned = dir.checkpoint(checkpoint::CLEANER_OFFSETS, warnings)?;
-        // If both Ottla and then Kafka were killed, the only sign is that all manifests are gone. A power failure may
-        // take them, too, but not those of compacted logs.
+        // If Ottla was killed, and Kafka then ran here and was killed too, the only sign of Kafka is that all manifests
+        // are gone. A power failure may also remove manifests, but never those of compacted logs.
         let may_be_removed = !stop.clean && (dir.extents.is_intact() || !cleaned.is_empty());
         let mut checkpoints = Checkpoints {
             recovery_points: dir.checkpoint(checkpoint::RECOVERY_POINTS, warnings)?,
@@ -240,15 +271,16 @@ impl Checkpoints {
             roster,
         };
         if stop.clean && checkpoints.roster.state == DirState::Running && has_manifests(dir)? {
-            // The marker is not Kafka's, so the files of a running broker were copied over those of a clean stop.
+            // Kafka has not written the marker of the clean stop, because it would have removed the manifests. So a backup
+            // of a running broker was copied over the files of a stopped one.
             dir.note_backup();
         }
         checkpoints.repair_recovery_points(dir, warnings);
         Ok(checkpoints)
     }
 
-    /// Their file may be lost or damaged, so the end offsets of a clean stop replace it. These would not count any more
-    /// if this start is interrupted.
+    /// After a clean stop, writes the end offsets from the roster into the checkpoint of recovery points, which may be
+    /// lost or damaged. If this start is interrupted, the next one sees no clean stop, and needs that checkpoint.
     fn repair_recovery_points(&mut self, dir: &Dir, warnings: &mut Vec<String>) {
         let closed = self
             .roster
@@ -344,8 +376,9 @@ impl LogDirs {
         report
     }
 
-    /// Marks the old folder of an only replica whose new log dir is offline. Its disk may have refused the mark at the end of the move.
-    /// A folder that an administrator has rescued from the offline dir is not affected, because its new dir does not know it yet.
+    /// Marks a folder as replaced if its only replica has moved to a log dir that is now offline. The move may have failed
+    /// to write that mark. A folder that an administrator has rescued from the offline dir gets no mark, because the
+    /// checkpoints of its new dir do not list it yet.
     fn restore_mark(&self, folder: &mut FoundFolder, catalogue: &dyn Catalogue) {
         let (topic, partition) = (&folder.topic, folder.partition);
         let is_unusable = |id: Uuid| !self.dirs.iter().any(|dir| dir.is_online() && dir.id() == Some(id));
@@ -589,9 +622,7 @@ impl LogDirs {
         }
     }
 
-    /// Adds a log to the table. A crash during a move, or a disk that is put back, can leave two logs of the same
-    /// partition. If they have diverged, the one in the log dir on record stays. Otherwise the one whose complete part ends in the
-    /// later leader epoch stays, or else the longer one. Then it returns the winner and the loser.
+    /// Adds a log to the table. If its partition already has one, only one stays, and this returns the winner and the loser.
     fn adopt(
         &self,
         hosted: HostedLog,
@@ -600,37 +631,14 @@ impl LogDirs {
     ) -> Option<(HostedLog, HostedLog)> {
         let other = self.table_mut().logs.insert(hosted.clone())?;
         let on_record = catalogue.dir_on_record(hosted.log.topic(), hosted.log.partition());
-        let complete = |log: &Log| report.complete.get(&*log.path()).cloned().unwrap_or_default();
-        let rank = |HostedLog { log, dir }: &HostedLog, rival: &Log| {
-            let Range { start, mut end } = complete(log);
-            // Until a copy is flushed, the gaps that compaction has left in it look like losses.
-            if end < log.end_offset() && shares_all_gaps(log, rival) {
-                end = log.end_offset();
-            }
-            // A power failure may have taken the first segments of a copy that was never flushed.
-            let begins_in_time = log.log_start() <= start.max(rival.log_start());
-            let has_beginning = log.recovery_point() > 0 || begins_in_time;
-            // An interrupted `mv` leaves a complete copy and a part of the original. An only replica is not checked for such gaps.
-            let has_no_gaps = log.was_compacted() || shares_all_gaps(log, rival);
-            let is_whole = begins_in_time && has_no_gaps && !report.resized.contains(&*log.path());
-            // A log that was created while the other one was away has a later epoch, even if it never had a record.
-            let was_used = log.end_offset() > 0;
-            // If all records were deleted, the only epoch begins at the end.
-            let epoch = log.epoch_at(end - 1).or(log.epoch_at(end));
-            // A follower that has begun at the end of its leader's log has no epochs. Then only the offsets can be compared.
-            let epoch = epoch.filter(|_| rival.latest_epoch().is_some());
-            // The rival's later epoch may never have been committed.
-            let overrules = on_record.is_some_and(|id| dir.id() == Some(id)) && have_diverged(log, rival);
-            (was_used, has_beginning, overrules, epoch, end, is_whole)
-        };
-        // The old folder of a move is opened last, and must not win a tie.
-        let (winner, loser) = if rank(&other, &hosted.log) >= rank(&hosted, &other.log) {
-            (other, hosted)
-        } else {
-            (hosted, other)
+        let first = report.candidate(&other, &hosted.log, on_record);
+        let second = report.candidate(&hosted, &other.log, on_record);
+        let (winner, loser) = match survivor::choose(&first, &second) {
+            Survivor::First => (other, hosted),
+            Survivor::Second => (hosted, other),
         };
         // Only the loser may know of a DeleteRecords. With another epoch there, these are not the same records.
-        let deleted_below = complete(&loser.log).start;
+        let deleted_below = report.complete_part(&loser.log).start;
         let has_same_records = winner.log.epoch_at(deleted_below) == loser.log.epoch_at(deleted_below);
         if has_same_records {
             let advanced = winner.log.advance_log_start(deleted_below);
@@ -642,7 +650,7 @@ impl LogDirs {
         Some((winner, loser))
     }
 
-    /// Sets the second folder of a partition aside, once the winner is flushed. Until then, only the loser may have its records on a disk.
+    /// Flushes the winner, and then sets the loser aside. Before the flush, the loser may have the only durable records.
     fn give_up(&self, loser: &HostedLog, winner: &HostedLog, report: &mut LoadReport, now: Timestamp) {
         let name = loser.log.path().display().to_string();
         report.found_twice.push((loser.log.topic_id(), loser.log.partition()));

@@ -11,6 +11,7 @@ pub(super) mod loader;
 pub(super) mod maintenance;
 pub(super) mod schedule;
 pub(super) mod space;
+mod survivor;
 pub(super) mod table;
 pub(super) mod writeback;
 

@@ -1,5 +1,9 @@
 //! Decides what a log has lost while its broker was down. This file does no I/O: `open/evidence.rs` gathers the
 //! evidence, and stores the verdict before any segment changes.
+//!
+//! The decisions are the two tables in `tables.rs`. This file derives their facts, and turns their outcomes into offsets.
+
+mod tables;
 
 use crate::log::integrity::extents::Extent;
 use crate::log::integrity::health::{Event, Health, Integrity};
@@ -8,6 +12,7 @@ use crate::log::recovery::options::Stop;
 use ottla_types::Offset;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use tables::{END, End, EndFacts, File, Finding, Loss, SEGMENT, Scan, SegmentFacts};
 
 /// How the `.log` file of a segment compares with the manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,6 +120,26 @@ pub(crate) fn assess(evidence: &Evidence) -> Verdict {
     let mut found = Integrity::default();
     holes.iter().for_each(|hole| found.apply(Event::Damaged(hole.clone())));
     let lost_end = found.damaged.pop_if(|last| last.end >= end);
+    let cut = lost_end.as_ref().map_or(end, |lost| lost.start);
+    let facts = EndFacts {
+        is_replicated: evidence.is_replicated,
+        has_identity: evidence.has_identity,
+        end: match lost_end {
+            Some(_) if cut.max(log_start) < former_end => End::LacksSafe,
+            Some(_) => End::LacksUnflushed,
+            None if is_unexplained => End::WrongSize,
+            None => End::Intact,
+        },
+        lost_power: evidence.stop == Stop::PowerFailure,
+    };
+    let health = match END.decide(&facts) {
+        Finding::Whole => Health::Whole,
+        Finding::Unproven => Health::Unproven,
+        Finding::DoubtfulEnd => Health::doubtful(cut),
+        Finding::DoubtfulLog => Health::doubtful(log_start),
+        Finding::LostEnd => Health::short(former_end, cut),
+        Finding::LostEndOfDoubtfulLog => Health::short(former_end, log_start),
+    };
     let mut integrity = evidence.known.clone();
     if evidence.is_replicated {
         found.damaged.extend(suspect.iter().cloned());
@@ -122,20 +147,6 @@ pub(crate) fn assess(evidence: &Evidence) -> Verdict {
             .damaged
             .iter()
             .for_each(|lost| integrity.apply(Event::ProducersUnknown(lost.start)));
-        if let Some(Range { start: from, .. }) = lost_end {
-            let until = if from.max(log_start) < former_end {
-                former_end
-            } else {
-                0
-            };
-            integrity.apply(Event::Degraded(Health::short(until, from)));
-        }
-        if is_unexplained {
-            integrity.apply(Event::Degraded(Health::doubtful(end)));
-        }
-        if !evidence.has_identity {
-            integrity.apply(Event::Degraded(Health::doubtful(log_start)));
-        }
     } else {
         // An only replica goes on without its beginning or its end.
         integrity.health = Health::Whole;
@@ -146,14 +157,12 @@ pub(crate) fn assess(evidence: &Evidence) -> Verdict {
         .damaged
         .into_iter()
         .for_each(|lost| integrity.apply(Event::Damaged(lost)));
+    integrity.apply(Event::Degraded(health));
     // Only records inside the log can be repaired.
     integrity.apply(Event::Deleted(log_start));
-    integrity.apply(Event::Repaired(lost_end.map_or(end, |lost| lost.start)..Offset::MAX));
+    integrity.apply(Event::Repaired(cut..Offset::MAX));
     if let Some(from) = integrity.health.cut_mut() {
         *from = end.max(log_start).min(*from);
-    }
-    if evidence.stop == Stop::PowerFailure {
-        integrity.apply(Event::Degraded(Health::Unproven));
     }
     Verdict {
         integrity,
@@ -197,19 +206,36 @@ impl Evidence {
         for (Range { start: base, end: next }, state) in self.spans() {
             let scan = self.scans.get(&base);
             holes.extend(scan.iter().flat_map(|scan| scan.damaged.iter().cloned()));
-            let gap_from = |end: Offset| (end < next && !self.believes_gap_before(next)).then_some(end..next);
-            match (state, scan) {
-                (SegmentState::Missing, _) | (SegmentState::Different, None) => holes.push(base..next),
-                (_, Some(scan)) if scan.ends_log => holes.push(scan.end..Offset::MAX),
-                (SegmentState::Different, Some(scan)) if scan.end < next => holes.push(scan.end..next),
-                (SegmentState::Different, Some(_)) => suspect.push(base..next),
-                // Only the former end of the log tells whether its last segment is complete.
-                _ if next == Offset::MAX => {}
-                (_, Some(scan)) if scan.end > next => suspect.push(base..next),
-                (_, Some(scan)) if scan.is_torn => holes.push(scan.end..next),
-                (SegmentState::AsListed { end }, _) => holes.extend(gap_from(end)),
-                (_, Some(scan)) if self.was_compacted && next < self.end => suspect.extend(gap_from(scan.end)),
-                (_, scan) => holes.extend(scan.and_then(|scan| gap_from(scan.end))),
+            let scan_end = scan.map_or(next, |scan| scan.end);
+            let (file, gap_from) = match state {
+                SegmentState::AsListed { end } => (File::Listed, end),
+                SegmentState::Different => (File::Different, scan_end),
+                SegmentState::Missing => (File::Missing, scan_end),
+                SegmentState::Unlisted => (File::Unlisted, scan_end),
+                SegmentState::Superseded => continue,
+            };
+            let facts = SegmentFacts {
+                file,
+                scan: match scan {
+                    None => Scan::Unread,
+                    Some(scan) if scan.ends_log => Scan::EndsLog,
+                    Some(scan) if scan.is_torn => Scan::Torn,
+                    Some(_) => Scan::Clean,
+                },
+                is_last: next == Offset::MAX,
+                overlaps: scan_end > next,
+                has_gap: gap_from < next,
+                believes_gap: self.believes_gap_before(next),
+                compacted: self.was_compacted && next < self.end,
+            };
+            match SEGMENT.decide(&facts) {
+                Loss::Nothing => {}
+                Loss::Segment => holes.push(base..next),
+                Loss::RestOfSegment => holes.push(scan_end..next),
+                Loss::RestOfLog => holes.push(scan_end..Offset::MAX),
+                Loss::Gap => holes.push(gap_from..next),
+                Loss::SuspectSegment => suspect.push(base..next),
+                Loss::SuspectGap => suspect.push(gap_from..next),
             }
         }
         // Such damage has taken no offset, but its bytes must go.

@@ -1,6 +1,7 @@
 //! Tries all combinations of evidence for up to three segments, against a model that knows which records are left.
 
 use super::*;
+use crate::log::decision_table::combinations;
 use crate::log::integrity::manifest::ListedSegment;
 
 /// Each segment had this many records, of one byte each.
@@ -45,13 +46,7 @@ fn listed_until(end: Offset, size: u64) -> ListedSegment {
 }
 
 impl Case {
-    /// Takes each choice from the next digit of `number`. `None` if the number is too large.
-    fn new(count: usize, mut number: usize) -> Option<Case> {
-        let mut choose = |choices: usize| {
-            let choice = number % choices;
-            number /= choices;
-            choice
-        };
+    fn new(count: usize, choose: &mut dyn FnMut(usize) -> usize) -> Case {
         let fates = [Fate::Intact, Fate::Gone, Fate::Halved, Fate::BadBatch];
         let fates = Vec::from_iter((0..count).map(|_| fates[choose(4)]));
         let listed = choose(count);
@@ -115,11 +110,11 @@ impl Case {
             bytes: sizes.values().sum(),
             scans,
         };
-        (number == 0).then_some(Case {
+        Case {
             fates,
             listed,
             evidence,
-        })
+        }
     }
 
     fn is_lost(&self, offset: Offset) -> bool {
@@ -138,7 +133,7 @@ impl Case {
 }
 
 fn all_cases() -> impl Iterator<Item = (Case, Verdict)> {
-    let cases = (1..=3).flat_map(|count| (0..).map_while(move |number| Case::new(count, number)));
+    let cases = (1..=3).flat_map(|count| combinations(move |choose| Case::new(count, choose)));
     cases.map(|case| {
         let verdict = assess(&case.evidence);
         (case, verdict)
