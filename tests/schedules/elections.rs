@@ -127,7 +127,7 @@ fn settle(replicas: &Replicas) {
             && committed == ends[1]
             // Compares the epochs of the last records, not the latest epochs: a leader without new records has begun an
             // epoch that its follower does not know.
-            && replicas[0].log().epoch_at(ends[0] - 1) == replicas[1].log().epoch_at(ends[1] - 1)
+            && replicas[0].log().epochs.at(ends[0] - 1) == replicas[1].log().epochs.at(ends[1] - 1)
     };
     while !is_settled() {
         shuttle::thread::yield_now();

@@ -87,7 +87,10 @@ async fn kill_at_each_change(stage: &Stage) {
         let report = hosts::boot(HOST)
             .run(async move {
                 let (dirs, report) = start(&path);
-                (report, dirs.all().iter().any(|hosted| hosted.log.needs_repair()))
+                (
+                    report,
+                    dirs.all().iter().any(|hosted| hosted.log.integrity.needs_repair()),
+                )
             })
             .await;
         let (report, is_damaged) = report.expect("a start");

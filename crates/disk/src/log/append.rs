@@ -51,20 +51,16 @@ impl AppendOptions {
     /// For a coordinator's records and for transaction markers.
     pub fn coordinator(leader_epoch: LeaderEpoch) -> AppendOptions {
         AppendOptions {
-            leader_epoch,
             origin: Origin::Coordinator,
-            transaction_version: 0,
-            proof: Proof::Missing,
+            ..AppendOptions::client(leader_epoch)
         }
     }
 
     /// For the metadata log.
     pub fn raft(leader_epoch: LeaderEpoch) -> AppendOptions {
         AppendOptions {
-            leader_epoch,
             origin: Origin::Raft,
-            transaction_version: 0,
-            proof: Proof::Missing,
+            ..AppendOptions::client(leader_epoch)
         }
     }
 }
@@ -150,7 +146,7 @@ impl Log {
             self.usable()?;
             self.append_accepted(&mut writer, accepted, options, settings, now)
         };
-        if self.disk_activity().is_some_and(Activity::is_stalled) {
+        if self.dir.activity().is_some_and(Activity::is_stalled) {
             may_take_long(append)
         } else {
             may_block(append)
@@ -160,7 +156,7 @@ impl Log {
     /// Retention or compaction may hold the lock while their disk has stalled, so the wait counts as a disk access.
     fn writer_for_append(&self) -> WriterGuard<'_> {
         let writer = self.writer.try_lock().unwrap_or_else(|| {
-            let _access = self.begin_access(Access::Flush);
+            let _access = self.dir.begin_access(Access::Flush);
             self.writer.lock()
         });
         WriterGuard { log: self, writer }
@@ -191,7 +187,7 @@ impl Log {
             body: &accepted.body,
         };
         let ends_hold = matches!(options.proof, Proof::Unchanged(_) | Proof::SentFromOutside);
-        if header.is_transactional() && !ends_hold && self.holds_transaction_of(&writer.producers, header.producer_id) {
+        if header.is_transactional() && !ends_hold && self.held.includes(&writer.producers, header.producer_id) {
             // Producers and coordinators both retry this error.
             let message = "It is not known yet whether the producer's last transaction is still open";
             return Err(Rejection::new(ErrorCode::NotEnoughReplicas, message));
@@ -203,7 +199,8 @@ impl Log {
             partition: &self.name,
             now,
         };
-        let check = || self.check_producer(writer, &batch, &rules, settings);
+        let expiration_ms = settings.producer_id_expiration_ms;
+        let check = || writer.producers.check_as_leader(&batch, &rules, expiration_ms);
         let change = match header.has_producer_id().then(check).transpose()? {
             Some(Verdict::Duplicate(written)) => {
                 return Ok(Appended {
@@ -215,7 +212,7 @@ impl Log {
                     is_numbered: true,
                     allows_pipelining: false,
                     // The first attempt may still be waiting for its flush.
-                    flush_due: self.is_flush_due(written.last_offset, settings),
+                    flush_due: self.offsets.unflushed_up_to(written.last_offset) >= settings.flush_messages,
                 });
             }
             Some(Verdict::Fresh(change)) => Some(change),
@@ -224,7 +221,7 @@ impl Log {
         let allows_pipelining = !settings.batches.compacted && change.as_ref().is_some_and(Change::has_predecessor);
         // Only now, because the retry of a batch that is in the log must be acknowledged on a full disk, too.
         if options.origin == Origin::Client {
-            self.check_room(SpaceUse::NewRecords)?;
+            self.dir.check_room(SpaceUse::NewRecords)?;
         }
         self.guarded_unless_full(self.write(writer, &batch, change, settings, now))?;
         if header.is_control() && (options.transaction_version < 2 || header.producer_epoch == i16::MAX) {
@@ -238,17 +235,13 @@ impl Log {
             duplicate: false,
             is_numbered: header.has_producer_id(),
             allows_pipelining,
-            flush_due: self.is_flush_due(header.last_offset(), settings),
+            flush_due: self.offsets.unflushed_up_to(header.last_offset()) >= settings.flush_messages,
         })
     }
 
     /// Whether as many records are unflushed as `flush.messages` allows.
     pub fn has_reached_flush_messages(&self) -> bool {
-        self.is_flush_due(self.end_offset() - 1, &self.settings())
-    }
-
-    fn is_flush_due(&self, last_offset: Offset, settings: &LogSettings) -> bool {
-        last_offset + 1 - self.recovery_point() >= settings.flush_messages
+        self.offsets.unflushed_up_to(self.end_offset() - 1) >= self.settings().flush_messages
     }
 
     /// Appends batches that were fetched from the leader, with the offsets and leader epochs they already have. Batches
@@ -290,7 +283,7 @@ impl Log {
                 )?;
             }
             if batch.header.base_offset > end || batch.header.count <= batch.header.last_offset_delta {
-                self.note_purged(batch.header.next_offset());
+                self.cleaning.note_purged(batch.header.next_offset());
             }
             self.append_replicated(writer, &batch, &settings, now)?;
             if self.local_start() < start {
@@ -308,8 +301,8 @@ impl Log {
         let next = |end, batch: Batch<'_>| (!lacks_records(end, &batch.header)).then(|| batch.header.next_offset());
         let is_idle = self.writer.try_lock().is_some();
         is_idle
-            && !self.is_end_unproven()
-            && !self.needs_repair()
+            && !self.integrity.is_end_unproven()
+            && !self.integrity.needs_repair()
             && batches(records).try_fold(self.end_offset(), next).is_some()
     }
 
@@ -338,7 +331,7 @@ impl Log {
             }
             continues
         };
-        let _access = self.begin_access(Access::Write);
+        let _access = self.dir.begin_access(Access::Write);
         let active = self.tail().segment.clone();
         let limits = self.roll_limits(writer, active.base_offset, settings, now);
         let written = self.guarded_unless_full(active.append_many(records, &settings.layout(), &limits, continues))?;
@@ -346,7 +339,7 @@ impl Log {
             return Ok(records);
         }
         for batch in batches(written) {
-            let change = self.replicated_change(writer, &batch, now);
+            let change = writer.producers.replicated_change(&batch, &self.name, now);
             if let Some(change) = change.expect("a follower refuses no batch because of its producer") {
                 writer.producers.apply(change);
                 writer.producers.verifications.appended(&batch.header);
@@ -355,25 +348,6 @@ impl Log {
         self.publish_unstable(writer);
         self.publish(batches(written), now);
         Ok(&records[written.len()..])
-    }
-
-    fn check_producer(
-        &self,
-        writer: &mut Writer,
-        batch: &Batch<'_>,
-        rules: &ValidationRules<'_>,
-        settings: &LogSettings,
-    ) -> Result<Verdict, Rejection> {
-        let producers = &mut writer.producers;
-        producers.check(batch, rules).or_else(|rejection| {
-            let expired_at = rules.now.saturating_sub(settings.producer_id_expiration_ms);
-            if rejection.code == ErrorCode::OutOfOrderSequenceNumber
-                && producers.forget_outdated(&batch.header, expired_at)
-            {
-                return producers.check(batch, rules);
-            }
-            Err(rejection)
-        })
     }
 
     /// Whether the leader's first batch begins below the log start offset. That happens because DeleteRecords can cut
@@ -390,33 +364,12 @@ impl Log {
         settings: &LogSettings,
         now: Timestamp,
     ) -> Result<(), Rejection> {
-        let change = self.replicated_change(writer, batch, now)?;
+        let change = writer.producers.replicated_change(batch, &self.name, now)?;
         if batch.header.is_control() {
             // A request from when this replica was the leader may still be under way.
             writer.producers.verifications.withdraw(batch.header.producer_id);
         }
         self.guarded_unless_full(self.write(writer, batch, change, settings, now))
-    }
-
-    /// The new state of the producer of a batch that comes from the leader.
-    fn replicated_change(
-        &self,
-        writer: &Writer,
-        batch: &Batch<'_>,
-        now: Timestamp,
-    ) -> Result<Option<Change>, Rejection> {
-        let rules = ValidationRules {
-            origin: None,
-            transaction_version: 0,
-            proof: Proof::Missing,
-            partition: &self.name,
-            now,
-        };
-        let check = || writer.producers.check(batch, &rules);
-        Ok(match batch.header.has_producer_id().then(check).transpose()? {
-            Some(Verdict::Fresh(change)) => Some(change),
-            Some(Verdict::Duplicate(_)) | None => None,
-        })
     }
 
     /// A follower checks only the format and the checksum. The leader has validated the records.
@@ -452,13 +405,12 @@ impl Log {
         now: Timestamp,
     ) -> std::io::Result<()> {
         let header = &batch.header;
-        let _access = self.begin_access(Access::Write);
-        self.note_epoch(header.leader_epoch, header.base_offset)?;
+        let _access = self.dir.begin_access(Access::Write);
+        self.epochs
+            .note_batch(&self.folder, header.leader_epoch, header.base_offset)?;
         self.roll_if_full(writer, header, settings, now)?;
         let segments = self.segments();
-        let active = segments
-            .last()
-            .ok_or_else(|| std::io::Error::other("a log has a segment"))?;
+        let active = segments.active();
         if change.as_ref().is_some_and(Change::aborts) {
             // Once the marker is written, its index entry must not fail.
             active.txn_index.file.allocate_next()?;
@@ -494,12 +446,12 @@ impl Log {
             );
         }
         let (bytes, end) = (tail.size - size, tail.end_offset);
-        self.report_unwritten(tail, bytes, now);
-        self.count_written(bytes);
+        self.dir.report_unwritten(tail, bytes, now);
+        self.dir.count_written(bytes);
         if let Some(own) = &self.extent {
             own.grow(bytes, end);
         }
-        self.note_change();
+        self.dir.note_change();
     }
 
     /// Starts a new segment if this batch must not go into the active one.
@@ -511,14 +463,14 @@ impl Log {
         now: Timestamp,
     ) -> std::io::Result<()> {
         let segments = self.segments();
-        let Some(active) = segments.last() else { return Ok(()) };
+        let active = segments.active();
         let limits = self.roll_limits(writer, active.base_offset, settings, now);
         let bytes = header.size().unwrap_or(HEADER_SIZE) as u64;
         let full = active.is_full(header, bytes, &limits);
         // New records would keep the deleted ones on the disk, because only whole segments are removed.
         let is_in_the_way =
             |space: &Space| active.size() as i64 > (space.free() - space.reserve()).max(0) && space.reserve() > 0;
-        if full || (self.local_start() >= header.base_offset && self.space().is_some_and(is_in_the_way)) {
+        if full || (self.local_start() >= header.base_offset && self.dir.space().is_some_and(is_in_the_way)) {
             self.roll_at(writer, header.base_offset, now)
         } else {
             Ok(())
@@ -528,17 +480,11 @@ impl Log {
     fn roll_limits(&self, writer: &Writer, base_offset: Offset, settings: &LogSettings, now: Timestamp) -> RollLimits {
         RollLimits {
             segment_bytes: u64::from(settings.segment_bytes),
-            segment_ms: settings.segment_age_ms(self.jitter_seed(base_offset)),
+            segment_ms: settings.segment_age_ms(&self.name, base_offset),
             index_bytes: settings.index_bytes,
             now,
             created: writer.active_since,
         }
-    }
-
-    /// Seed for the jitter of `segment.ms`. It differs between segments and partitions, but is the same at every call.
-    pub(super) fn jitter_seed(&self, base_offset: Offset) -> u64 {
-        let name = u64::from(crc32c::crc32c(self.name.as_bytes()));
-        (name ^ base_offset as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 1
     }
 }
 

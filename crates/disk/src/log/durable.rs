@@ -2,8 +2,8 @@
 //! a clean shutdown.
 
 use crate::log::dirs::schedule::NEVER;
-use crate::log::replica::{Log, Writer, half_done, segment_of};
-use crate::log::start;
+use crate::log::replica::{Log, Writer, half_done};
+use crate::log::segments::segment_of;
 use crate::storage::segment::Segment;
 use crate::storage::{folder, limits, producer_snapshot, replace};
 use ottla_records::validate::Rejection;
@@ -27,35 +27,32 @@ impl Log {
     /// whose name is the log start offset.
     pub(crate) fn roll_at(&self, writer: &mut Writer, base: Offset, now: Timestamp) -> io::Result<()> {
         let segments = self.segments();
-        let Some(active) = segments
-            .last()
-            .filter(|active| active.base_offset != base || active.size() > 0)
-        else {
+        let active = segments.active();
+        if active.base_offset == base && active.size() == 0 {
             return Ok(());
-        };
+        }
         active.seal()?;
         if self.settings().is_metadata_log {
             active.flush()?;
-            replace::sync_folder(&self.path())?;
+            self.folder.sync()?;
         } else if self.settings().preallocate && self.recovery_point().max(writer.flushing_to) >= self.end_offset() {
             // No later flush covers this segment, so a power failure could bring back the zeros that were just trimmed.
             active.flush()?;
         }
         self.snapshot_producers(writer, base)?;
-        let segment = Segment::create(&self.folder, base, &self.settings().layout(), &self.place.pool)?;
+        let segment = self.folder.create_segment(base, &self.settings().layout())?;
         let mut list = segments.to_vec();
         if active.size() == 0 && list.len() > 1 {
             list.pop();
             active.remove()?;
         }
-        let segment = Arc::new(segment);
         list.push(segment.clone());
         self.set_segments(list);
         writer.active_since = now;
         writer.folder_changed = true;
         self.tail().reset(base, segment, 0);
-        self.note_change();
-        if let Some(kept) = &self.place.kept {
+        self.dir.note_change();
+        if let Some(kept) = &self.dir.kept {
             kept.sealed.notify_one();
         }
         Ok(())
@@ -66,7 +63,7 @@ impl Log {
         if offset <= writer.last_snapshot {
             return Ok(());
         }
-        self.check_open_transactions(&writer.producers);
+        writer.producers.check_open_transactions(&self.name);
         let path = self.folder.file(offset, folder::SNAPSHOT);
         producer_snapshot::write(&path, &writer.producers.to_snapshot())?;
         writer.last_snapshot = offset;
@@ -100,7 +97,7 @@ impl Log {
             let segments = self.segments();
             let began = Instant::now();
             let flushed = self.flush_segments(&segments, (from, up_to), folder_changed);
-            if let Some(activity) = self.disk_activity() {
+            if let Some(activity) = self.dir.activity() {
                 activity.flush_times.add(began.elapsed());
             }
             let flushed = flushed.map_err(limits::final_if_full);
@@ -115,10 +112,10 @@ impl Log {
                 return Err(error);
             }
             let writer = self.writer();
-            self.recovery_point.fetch_max(writer.flushing_to, Ordering::AcqRel);
+            self.offsets.raise_recovery_point(writer.flushing_to);
         }
         self.last_flush.store(now, Ordering::Relaxed);
-        self.note_change();
+        self.dir.note_change();
         Ok(())
     }
 
@@ -161,7 +158,7 @@ impl Log {
         if folder_changed {
             let path = self.folder.path();
             replace::sync_folder(&path)?;
-            match self.place.dir() {
+            match self.dir.upgrade() {
                 Some(dir) => dir.flush_names()?,
                 None => path.parent().map_or(Ok(()), replace::sync_folder)?,
             }
@@ -213,9 +210,7 @@ impl Log {
         let mut writer = self.writer();
         let end = self.end_offset();
         let segments = self.segments();
-        if let Some(active) = segments.last() {
-            active.seal()?;
-        }
+        segments.active().seal()?;
         self.snapshot_producers(&mut writer, end)?;
         drop(writer);
         let flushing = self.flushing.lock();
@@ -224,17 +219,12 @@ impl Log {
         self.list_flushed(self.writer())?;
         drop(flushing);
         // A follower has not flushed its log start offset, and the folder overrules the checkpoint.
-        if segments
-            .first()
-            .is_some_and(|first| first.base_offset < self.local_start())
-        {
-            start::flush(&self.folder)?;
+        if segments.base_offset() < self.local_start() {
+            self.folder.flush_start()?;
         }
         // Spares the next start from searching this segment for aborted transactions.
-        if let Some(active) = segments.last() {
-            active.txn_index.file.flush()?;
-        }
-        self.close_idle_files();
+        segments.active().txn_index.file.flush()?;
+        self.segments().close_files();
         Ok(())
     }
 }

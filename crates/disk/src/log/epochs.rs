@@ -4,10 +4,134 @@
 //! This is Kafka's leader epoch cache (KIP-101, KIP-279). A follower names its latest epoch, the leader tells where
 //! that epoch ends in its own log, and the follower truncates what it has beyond that offset.
 
-use crate::storage::epoch_checkpoint::EpochEntry;
+use crate::log::log_folder::LogFolder;
+use crate::log::start::StoredStart;
+use crate::storage::epoch_checkpoint::{self, EpochEntry};
+use crate::storage::{folder, replace};
 use ottla_records::header::BatchHeader;
+use ottla_system::crash_point;
+use ottla_system::locks::atomic::{AtomicBool, Ordering};
+use ottla_system::locks::{RwLock, RwLockReadGuard};
 use ottla_types::{LeaderEpoch, Offset};
+use std::io;
 use std::ops::Range;
+
+/// The `Epochs` of an open log, which it keeps in `leader-epoch-checkpoint`.
+pub struct EpochCache {
+    epochs: RwLock<Epochs>,
+    /// Whether the latest leader epoch is still missing in the file.
+    is_unwritten: AtomicBool,
+}
+
+impl EpochCache {
+    pub(crate) fn new(epochs: Epochs) -> EpochCache {
+        debug_assert!(epochs.is_in_order(), "the leader epochs are out of order: {epochs:?}");
+        EpochCache {
+            epochs: RwLock::new(epochs),
+            is_unwritten: AtomicBool::new(false),
+        }
+    }
+
+    pub(crate) fn read(&self) -> RwLockReadGuard<'_, Epochs> {
+        self.epochs.read()
+    }
+
+    pub fn latest(&self) -> Option<LeaderEpoch> {
+        self.read().latest()
+    }
+
+    /// The leader epoch of the record at `offset`.
+    pub fn at(&self, offset: Offset) -> Option<LeaderEpoch> {
+        self.read().at(offset)
+    }
+
+    pub fn entries(&self) -> Vec<EpochEntry> {
+        self.read().entries().to_vec()
+    }
+
+    /// Whether the batch has another leader epoch than is listed for its offset.
+    pub(crate) fn contradict(&self, header: &BatchHeader) -> bool {
+        let listed = self.at(header.last_offset());
+        header.leader_epoch != -1 && listed.is_some_and(|listed| listed != header.leader_epoch)
+    }
+
+    /// Notes an epoch that has no batch yet. The first epoch of a new log is written to the file at once. Later ones are
+    /// written with their first batch: an epoch without batches means nothing after a restart, and a broker with many
+    /// idle logs starts faster.
+    pub(crate) fn begin(&self, folder: &LogFolder, epoch: LeaderEpoch, start: Offset) {
+        let mut epochs = self.epochs.write();
+        let is_new = epochs.latest().is_none();
+        if epochs.assign(epoch, start) {
+            // The file does not exist yet, so a half-written one destroys nothing and no atomic replacement is needed.
+            let write = || {
+                crash_point::reached();
+                std::fs::write(folder.named(folder::EPOCHS), epoch_checkpoint::encode(epochs.entries()))
+            };
+            let written = is_new && write().is_ok();
+            self.is_unwritten.store(!written, Ordering::Release);
+        }
+    }
+
+    /// Notes the leader epoch of a new batch. The file is not flushed, because epochs can be rebuilt from the batches
+    /// after a crash.
+    pub(crate) fn note_batch(&self, folder: &LogFolder, epoch: LeaderEpoch, start: Offset) -> io::Result<()> {
+        if self.latest() == Some(epoch) && !self.is_unwritten.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        let mut epochs = self.epochs.write();
+        if epochs.assign(epoch, start) {
+            self.is_unwritten.store(true, Ordering::Release);
+        }
+        if self.is_unwritten.load(Ordering::Acquire) {
+            self.store(folder, &epochs, false)?;
+        }
+        Ok(())
+    }
+
+    /// Removes the epochs that begin at `end` or later.
+    pub(crate) fn truncate_end(&self, folder: &LogFolder, end: Offset) -> io::Result<()> {
+        let mut epochs = self.epochs.write();
+        if epochs.truncate_end(end) {
+            self.store(folder, &epochs, false)?;
+        }
+        Ok(())
+    }
+
+    /// Stores a new log start offset with the epoch before it, and then removes the epochs that ended there.
+    pub(crate) fn truncate_start(&self, folder: &LogFolder, start: Offset, local_start: Offset) -> io::Result<()> {
+        let mut epochs = self.epochs.write();
+        folder.note_start(StoredStart::new(start, epochs.at(start - 1), local_start))?;
+        // Changed only after the write, so that the next attempt repeats a write that has failed.
+        let mut later = epochs.clone();
+        if later.truncate_start(start) {
+            self.store(folder, &later, false)?;
+            *epochs = later;
+        }
+        Ok(())
+    }
+
+    /// Changes the epochs in memory, and then in the file. With `durable`, that is flushed.
+    pub(crate) fn change(&self, folder: &LogFolder, durable: bool, change: impl FnOnce(&mut Epochs)) -> io::Result<()> {
+        let mut epochs = self.epochs.write();
+        change(&mut epochs);
+        self.store(folder, &epochs, durable)
+    }
+
+    /// Flushes new epochs to the file, and only then shows them to readers. The caller holds the writer lock.
+    pub(crate) fn replace(&self, folder: &LogFolder, epochs: Epochs) -> io::Result<()> {
+        self.store(folder, &epochs, true)?;
+        *self.epochs.write() = epochs;
+        Ok(())
+    }
+
+    fn store(&self, folder: &LogFolder, epochs: &Epochs, durable: bool) -> io::Result<()> {
+        debug_assert!(epochs.is_in_order(), "the leader epochs are out of order: {epochs:?}");
+        let text = epoch_checkpoint::encode(epochs.entries());
+        replace::replace(&folder.named(folder::EPOCHS), text.as_bytes(), durable)?;
+        self.is_unwritten.store(false, Ordering::Release);
+        Ok(())
+    }
+}
 
 /// The leader epochs of one log with their start offsets. Both ascend.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -118,6 +242,11 @@ impl Epochs {
         !unchanged
     }
 
+    fn is_in_order(&self) -> bool {
+        self.0
+            .is_sorted_by(|one, next| one.epoch < next.epoch && one.start <= next.start)
+    }
+
     pub fn clear(&mut self) {
         self.0.clear();
     }
@@ -159,6 +288,21 @@ mod tests {
                 })
                 .collect(),
         )
+    }
+
+    #[test]
+    fn the_file_gets_the_first_epoch_at_once_and_later_ones_with_their_first_batch() {
+        let (_dir, folder) = LogFolder::temporary();
+        let stored =
+            || Epochs(epoch_checkpoint::decode(&std::fs::read(folder.named(folder::EPOCHS)).unwrap()).unwrap());
+        let cache = EpochCache::new(Epochs::default());
+        cache.begin(&folder, 1, 0);
+        cache.begin(&folder, 2, 10);
+        assert_eq!((cache.latest(), stored()), (Some(2), epochs(&[(1, 0)])));
+        cache.note_batch(&folder, 2, 10).unwrap();
+        assert_eq!(stored(), epochs(&[(1, 0), (2, 10)]));
+        cache.truncate_start(&folder, 10, 0).unwrap();
+        assert_eq!((folder.last_deleted_epoch(10), stored()), (Some(1), epochs(&[(2, 10)])));
     }
 
     #[test]

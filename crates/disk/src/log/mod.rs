@@ -3,9 +3,14 @@
 //! All functions are synchronous and may block on disk access. A writer holds a lock for a short time; readers do not
 //! wait for it.
 //!
-//! Begin with `replica`, which defines `Log`, and with its `invariants`. The other files add methods to it:
-//! - `append`, `read`, `times`, `truncate` and `durable` serve requests and flush.
+//! Begin with `replica`, which defines `Log`, and with its `invariants`. A log consists of parts that own their state:
+//! - `segments`, `tail` and `offsets` tell readers what there is. `log_folder` creates and removes the files.
 //! - `producers`, `verification` and `epochs` have the state that appends are checked against.
+//! - `integrity::state` knows the losses, `cleaner::state` the progress of compaction, and `deletions` the old files.
+//! - `dirs::handle` leads to what the logs of a log dir share.
+//!
+//! The methods of `Log` combine these parts:
+//! - `append`, `read`, `times`, `truncate` and `durable` serve requests and flush.
 //! - `retention` and `cleaner` remove old records. `tier` is for those that are in remote storage.
 //! - `recovery` brings a log back at the start.
 //! - `integrity` records what a log should contain, and deals with losses and damage.
@@ -16,16 +21,20 @@ mod advances;
 mod append;
 mod cleaner;
 mod decision_table;
+mod deletions;
 pub(crate) mod dirs;
 mod durable;
 pub(crate) mod epochs;
 mod integrity;
 mod invariants;
+mod log_folder;
+mod offsets;
 pub(crate) mod producers;
 mod read;
 mod recovery;
 pub(crate) mod replica;
 mod retention;
+mod segments;
 pub(crate) mod settings;
 mod start;
 mod tail;

@@ -251,6 +251,56 @@ impl Producers {
         data(change, header, rules)
     }
 
+    /// Like `check`, but forgets a producer whose outdated state is in the way of its batch.
+    pub fn check_as_leader(
+        &mut self,
+        batch: &Batch<'_>,
+        rules: &ValidationRules<'_>,
+        expiration_ms: i64,
+    ) -> Result<Verdict, Rejection> {
+        self.check(batch, rules).or_else(|rejection| {
+            let expired_at = rules.now.saturating_sub(expiration_ms);
+            if rejection.code == ErrorCode::OutOfOrderSequenceNumber && self.forget_outdated(&batch.header, expired_at)
+            {
+                return self.check(batch, rules);
+            }
+            Err(rejection)
+        })
+    }
+
+    /// The new state of the producer of a batch that comes from the leader.
+    pub fn replicated_change(
+        &self,
+        batch: &Batch<'_>,
+        partition: &str,
+        now: Timestamp,
+    ) -> Result<Option<Change>, Rejection> {
+        let rules = ValidationRules {
+            origin: None,
+            transaction_version: 0,
+            proof: Proof::Missing,
+            partition,
+            now,
+        };
+        let check = || self.check(batch, &rules);
+        Ok(match batch.header.has_producer_id().then(check).transpose()? {
+            Some(Verdict::Fresh(change)) => Some(change),
+            Some(Verdict::Duplicate(_)) | None => None,
+        })
+    }
+
+    /// For restored batches. An emptied marker counts as a commit, which would expose the records of an aborted transaction.
+    pub fn check_outcome(&self, header: &BatchHeader) -> Result<(), Rejection> {
+        let known = self.get(header.producer_id);
+        match known.and_then(|known| known.txn_first_offset) {
+            Some(first) if header.is_control() && header.count == 0 => Err(Rejection::new(
+                ErrorCode::InvalidRecord,
+                format!("Compaction has removed the outcome of the transaction that began at offset {first}."),
+            )),
+            _ => Ok(()),
+        }
+    }
+
     /// Applies the result of `check` after the batch was written. Returns the entry for the transaction index if the
     /// batch aborted a transaction.
     pub fn apply(&mut self, change: Change) -> Option<AbortedTxn> {

@@ -1,7 +1,8 @@
 //! Reads from the log: turns an offset into a byte range of a segment file. Readers never wait for a write.
 
-use crate::log::replica::{Log, Segments, aborted_between, segment_of};
-use crate::log::tail::TailPosition;
+use crate::log::replica::Log;
+use crate::log::segments::{Segments, aborted_between, segment_of};
+use crate::log::tail::{Tail, TailPosition};
 use crate::storage::limits::is_bad_sector;
 use crate::storage::positioned::{read_at_most, read_on};
 use crate::storage::scan::SMALL_WINDOW;
@@ -220,7 +221,7 @@ impl Log {
     /// segment. If the first batch is larger than `max_bytes`, it is returned whole with `at_least_one`; otherwise the
     /// result is empty. The read ends before a damaged range, and fails in it.
     pub fn read(&self, from: Offset, max_bytes: u32, at_least_one: bool, up_to: Offset) -> Result<LogSlice, ReadError> {
-        let Some(damaged) = self.is_damaged().then(|| self.damage_in(from..up_to)).flatten() else {
+        let Some(damaged) = self.integrity.damage_in(from..up_to) else {
             return self.read_unchecked(from, max_bytes, at_least_one, up_to);
         };
         let slice = self.read_unchecked(from, max_bytes, at_least_one, damaged.start)?;
@@ -244,7 +245,7 @@ impl Log {
             first_size: 0,
             segments: None,
         };
-        let view = self.view(from, up_to);
+        let view = View::of(&self.tail(), from, up_to);
         let not_here = || match self.log_start() {
             log_start if (log_start..self.local_start()).contains(&from) => ReadError::Tiered,
             log_start => ReadError::OutOfRange {
@@ -259,53 +260,17 @@ impl Log {
         if from >= up_to {
             return Ok(nothing);
         }
-        match self.read_in_view(
-            from,
-            up_to,
-            &view,
-            ByteBudget {
-                max_bytes,
-                at_least_one,
-            },
-        ) {
+        let budget = ByteBudget {
+            max_bytes,
+            at_least_one,
+        };
+        match view.read(self.segments(), from, up_to, budget) {
             // Retention may have removed the records meanwhile. It moves the local start offset before it removes any
             // segment. Records from the next segment would look as if they followed a gap.
             _ if from < self.local_start() => Err(not_here()),
             Err(ReadError::Io(error)) if self.replace_deleted_files(&error) => Err(ReadError::Corrupt),
             found => found.map(|slice| slice.unwrap_or(nothing)),
         }
-    }
-
-    /// Reads without any index if the tail knows both positions, which is the usual case for a consumer that keeps up.
-    fn read_in_view(
-        &self,
-        from: Offset,
-        up_to: Offset,
-        view: &View,
-        budget: ByteBudget,
-    ) -> Result<Option<LogSlice>, ReadError> {
-        // A response that is full needs no lookup.
-        if (budget.max_bytes as usize) < HEADER_SIZE && !budget.at_least_one {
-            return Ok(Some(LogSlice {
-                range: None,
-                first_offset: from,
-                first_size: 0,
-                segments: Some(self.segments()),
-            }));
-        }
-        if let (Some(first), Some(limit)) = (view.first, view.limit) {
-            let segments = self.segments();
-            if segments.iter().rev().any(|segment| Arc::ptr_eq(segment, &view.segment)) {
-                let wanted = ReadLimits {
-                    budget,
-                    limit,
-                    cuts: view.cuts,
-                };
-                let range = wanted.range(&view.segment, first)?;
-                return Ok(Some(LogSlice::new(range, first, segments)));
-            }
-        }
-        self.read_by_index(from, up_to, view, budget)
     }
 
     /// Aborted transactions that may have records in `slice`, which was read from offset `from`. As in Kafka, the range
@@ -346,76 +311,6 @@ impl Log {
         let start = tail.find(from).filter(|first| first.position > 0)?.position;
         tail.position_of(to)?.checked_sub(start)
     }
-
-    /// The currently visible end of the log, with the positions of both offsets if the tail still remembers them.
-    fn view(&self, from: Offset, up_to: Offset) -> View {
-        let tail = self.tail();
-        let limit = tail.position_of(up_to);
-        View {
-            end: tail.end_offset,
-            segment: tail.segment.clone(),
-            cuts: tail.segment.cut_count(),
-            size: tail.size,
-            first: tail.find(from),
-            limit,
-        }
-    }
-
-    /// Finds the first batch through the offset index. Returns `None` if there is no batch between `from` and `up_to`.
-    fn read_by_index(
-        &self,
-        from: Offset,
-        up_to: Offset,
-        view: &View,
-        budget: ByteBudget,
-    ) -> Result<Option<LogSlice>, ReadError> {
-        let segments = self.segments();
-        let first = segment_of(&segments, from);
-        for (index, segment) in segments.iter().enumerate().skip(first) {
-            if segment.base_offset >= up_to {
-                break;
-            }
-            let (cuts, size) = if Arc::ptr_eq(segment, &view.segment) {
-                (view.cuts, view.size)
-            } else {
-                (segment.cut_count(), segment.size())
-            };
-            if is_damaged(segment, from) {
-                return Err(ReadError::Corrupt);
-            }
-            // Compaction may have removed all batches at or after `from` from this segment.
-            let Some((position, header)) = segment.locate(from, size)? else {
-                continue;
-            };
-            let next_base = segments.get(index + 1).map_or(view.end, |next| next.base_offset);
-            if header.base_offset != from && segment.overlaps_next(position, &header, size, next_base)? {
-                return Err(ReadError::Corrupt);
-            }
-            if header.base_offset >= up_to {
-                break;
-            }
-            // Only in the segment that holds `up_to` does the read have to end early.
-            let limit = if up_to >= next_base {
-                size
-            } else {
-                self.position_of(segment, up_to, size)?
-            };
-            let wanted = ReadLimits { budget, limit, cuts };
-            let first = known(position, &header);
-            return Ok(Some(LogSlice::new(wanted.range(segment, first)?, first, segments)));
-        }
-        Ok(None)
-    }
-
-    /// Position of the batch that holds `offset`.
-    fn position_of(&self, segment: &Arc<Segment>, offset: Offset, size: u64) -> Result<u64, ReadError> {
-        match segment.locate(offset, size) {
-            Ok(found) => Ok(found.map_or(size, |(position, _)| position)),
-            // The batches before the damage can still be read.
-            Err(SegmentError::Broken { position }) => Ok(position),
-            Err(SegmentError::Io(error)) => Err(error.into()),
-        }
-    }
 }
 
 /// A consistent snapshot of the log's tail for one read.
@@ -431,6 +326,107 @@ struct View {
     first: Option<TailPosition>,
     /// Position in the active segment at which the read must end, if that is known without the index.
     limit: Option<u64>,
+}
+
+impl View {
+    /// The currently visible end of the log, with the positions of both offsets if the tail still remembers them.
+    fn of(tail: &Tail, from: Offset, up_to: Offset) -> View {
+        View {
+            end: tail.end_offset,
+            segment: tail.segment.clone(),
+            cuts: tail.segment.cut_count(),
+            size: tail.size,
+            first: tail.find(from),
+            limit: tail.position_of(up_to),
+        }
+    }
+
+    /// Reads without any index if the tail knows both positions, which is the usual case for a consumer that keeps up.
+    /// `segments` must not be older than the view.
+    fn read(
+        &self,
+        segments: Segments,
+        from: Offset,
+        up_to: Offset,
+        budget: ByteBudget,
+    ) -> Result<Option<LogSlice>, ReadError> {
+        // A response that is full needs no lookup.
+        if (budget.max_bytes as usize) < HEADER_SIZE && !budget.at_least_one {
+            return Ok(Some(LogSlice {
+                range: None,
+                first_offset: from,
+                first_size: 0,
+                segments: Some(segments),
+            }));
+        }
+        if let (Some(first), Some(limit)) = (self.first, self.limit)
+            && segments.iter().rev().any(|segment| Arc::ptr_eq(segment, &self.segment))
+        {
+            let wanted = ReadLimits {
+                budget,
+                limit,
+                cuts: self.cuts,
+            };
+            let range = wanted.range(&self.segment, first)?;
+            return Ok(Some(LogSlice::new(range, first, segments)));
+        }
+        self.read_by_index(segments, from, up_to, budget)
+    }
+
+    /// Finds the first batch through the offset index. Returns `None` if there is no batch between `from` and `up_to`.
+    fn read_by_index(
+        &self,
+        segments: Segments,
+        from: Offset,
+        up_to: Offset,
+        budget: ByteBudget,
+    ) -> Result<Option<LogSlice>, ReadError> {
+        let first = segment_of(&segments, from);
+        for (index, segment) in segments.iter().enumerate().skip(first) {
+            if segment.base_offset >= up_to {
+                break;
+            }
+            let (cuts, size) = if Arc::ptr_eq(segment, &self.segment) {
+                (self.cuts, self.size)
+            } else {
+                (segment.cut_count(), segment.size())
+            };
+            if is_damaged(segment, from) {
+                return Err(ReadError::Corrupt);
+            }
+            // Compaction may have removed all batches at or after `from` from this segment.
+            let Some((position, header)) = segment.locate(from, size)? else {
+                continue;
+            };
+            let next_base = segments.get(index + 1).map_or(self.end, |next| next.base_offset);
+            if header.base_offset != from && segment.overlaps_next(position, &header, size, next_base)? {
+                return Err(ReadError::Corrupt);
+            }
+            if header.base_offset >= up_to {
+                break;
+            }
+            // Only in the segment that holds `up_to` does the read have to end early.
+            let limit = if up_to >= next_base {
+                size
+            } else {
+                position_of(segment, up_to, size)?
+            };
+            let wanted = ReadLimits { budget, limit, cuts };
+            let first = known(position, &header);
+            return Ok(Some(LogSlice::new(wanted.range(segment, first)?, first, segments)));
+        }
+        Ok(None)
+    }
+}
+
+/// Position of the batch that holds `offset`.
+fn position_of(segment: &Arc<Segment>, offset: Offset, size: u64) -> Result<u64, ReadError> {
+    match segment.locate(offset, size) {
+        Ok(found) => Ok(found.map_or(size, |(position, _)| position)),
+        // The batches before the damage can still be read.
+        Err(SegmentError::Broken { position }) => Ok(position),
+        Err(SegmentError::Io(error)) => Err(error.into()),
+    }
 }
 
 fn known(position: u64, header: &BatchHeader) -> TailPosition {

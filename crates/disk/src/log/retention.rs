@@ -1,18 +1,22 @@
 //! Deletes old segments by age and size, in three steps: the start offset moves past them and is flushed, their files
 //! are renamed, and after `file.delete.delay.ms` the files are removed.
 
+use crate::log::advances::advanced_ms;
 use crate::log::dirs::schedule::{NEVER, NEXT_RUN};
 use crate::log::dirs::space::Space;
+use crate::log::integrity::extents::OwnExtent;
 use crate::log::integrity::health::Event;
-use crate::log::replica::{Log, Writer, bytes_of, segment_of};
+use crate::log::replica::{Log, Writer};
+use crate::log::segments::{Segments, bytes_of, segment_of};
 use crate::log::settings::{LogSettings, Tiering};
-use crate::log::start;
 use crate::storage::limits;
 use crate::storage::replace::remove_if_there;
 use crate::storage::segment::Segment;
 use ottla_records::validate::Rejection;
+use ottla_types::clock::ClockAdvances;
 use ottla_types::{Offset, Timestamp};
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -23,7 +27,7 @@ impl Log {
     /// delete too much. It would stay in the ISR, and once it is elected, all replicas would adopt its log start.
     pub fn set_follower(&self, is_follower: bool) {
         if self.is_follower.swap(is_follower, Ordering::Relaxed) != is_follower {
-            self.note_new_setting();
+            self.dir.note_new_setting();
         }
     }
 
@@ -37,7 +41,7 @@ impl Log {
         self.usable()?;
         // A log that has lost its end deletes nothing. Its start offset could pass the lost records, and the replica
         // that still has them would adopt that offset and delete them.
-        if self.missing_until().is_some() {
+        if self.integrity.missing_until().is_some() {
             return Ok(0);
         }
         // As in Kafka, records count towards `retention.bytes` only after their compaction. Otherwise outdated values
@@ -49,7 +53,7 @@ impl Log {
         };
         // Checked without the lock first. This reads missing timestamps from disk, so that the second check under the
         // lock is fast. An error does not fail the log here, because a truncation may be removing the files.
-        match self.count_deletable(&self.segments(), &self.settings(), counted_below, now) {
+        match self.retention().count_deletable(counted_below, now) {
             Ok(0) => return Ok(0),
             Ok(_) => {}
             Err(error) => drop(self.replace_deleted_files(&error)),
@@ -72,7 +76,8 @@ impl Log {
         let Some(start) = self.guarded_unless_full(passed)? else {
             return Ok(0);
         };
-        let deleted = match self.flush_boundary(start).and_then(|()| start::flush(&self.folder)) {
+        let flushed = self.folder.flush_boundary(self.log_start(), start);
+        let deleted = match flushed.and_then(|()| self.folder.flush_start()) {
             // The folder was just renamed, because the log is deleted or replaced.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
             flushed => flushed.and_then(|()| self.delete_below(&mut self.writer(), start, now)),
@@ -82,6 +87,27 @@ impl Log {
             let _ = self.unlist_below(start);
         }
         self.guarded(deleted)
+    }
+
+    /// The facts from which retention decides now.
+    pub(super) fn retention(&self) -> Retention {
+        let settings = self.settings();
+        let holes = self
+            .is_replicated
+            .load(Ordering::Relaxed)
+            .then(|| self.integrity.damaged_ranges());
+        Retention {
+            segments: self.segments(),
+            start: self.local_start(),
+            high_watermark: self.high_watermark(),
+            end: self.end_offset(),
+            copied_below: (settings.tiering == Tiering::Copying).then(|| self.removable_below()),
+            is_follower: self.is_follower(),
+            is_space_low: self.dir.space().is_some_and(Space::is_low),
+            holes: holes.unwrap_or_default(),
+            advances: self.dir.advances(),
+            settings,
+        }
     }
 
     /// Moves the start offset past the deletable segments, and returns it. If all segments are deletable, a new active
@@ -94,13 +120,12 @@ impl Log {
     ) -> io::Result<Option<Offset>> {
         // The settings are read again under the lock. If a limit was just lifted, it must not delete records that were
         // written after that.
-        let segments = self.segments();
-        let settings = self.settings();
-        let deletable = self.count_deletable(&segments, &settings, counted_below, now)?;
+        let retention = self.retention();
+        let deletable = retention.count_deletable(counted_below, now)?;
         if deletable == 0 {
             return Ok(None);
         }
-        if deletable == segments.len() {
+        if deletable == retention.segments.len() {
             let end = self.end_offset();
             self.roll_at(writer, end, now)?;
         }
@@ -110,7 +135,7 @@ impl Log {
             .map_or(self.end_offset(), |first| first.base_offset);
         let from = self.local_start();
         // The start offset moves before the files go, so that a reader that finds no file gets OFFSET_OUT_OF_RANGE.
-        if settings.tiering == Tiering::Copying {
+        if retention.settings.tiering == Tiering::Copying {
             // A segment that was active a moment ago has to be copied first.
             start = start.min(self.segment_start(self.removable_below()));
             self.cut_local_start(writer, start)?;
@@ -119,27 +144,11 @@ impl Log {
         }
         self.forget_losses(&Event::Deleted(start))?;
         if start > from {
-            self.log_retention(&segments[..segment_of(&segments, start)], from, start, now);
+            let deleted = &segments[..segment_of(&segments, start)];
+            let (segments, bytes, reason) = (deleted.len(), bytes_of(deleted), retention.reason(deleted, now));
+            info!(replica = %self.name, from, to = start, segments, bytes, reason, "Retention deleted segments");
         }
         Ok(Some(start))
-    }
-
-    fn log_retention(&self, deleted: &[Arc<Segment>], from: Offset, to: Offset, now: Timestamp) {
-        let settings = self.settings();
-        let (max_age_ms, max_bytes) = settings.local_limits();
-        let is_old = |segment: &Arc<Segment>| self.is_too_old(segment, max_age_ms, now).unwrap_or(false);
-        let local = if settings.tiering == Tiering::Copying {
-            "local."
-        } else {
-            ""
-        };
-        let reason = if deleted.last().is_some_and(is_old) {
-            format!("{local}retention.ms is {max_age_ms}")
-        } else {
-            format!("{local}retention.bytes is {max_bytes}")
-        };
-        let (segments, bytes) = (deleted.len(), bytes_of(deleted));
-        info!(replica = %self.name, from, to, segments, bytes, reason, "Retention deleted segments");
     }
 
     /// Deletes the segments below `start`, and returns their number.
@@ -151,7 +160,7 @@ impl Log {
         if gone.is_empty() || self.usable().is_err() {
             return Ok(0);
         }
-        self.forget_extent();
+        self.extent.iter().for_each(OwnExtent::forget);
         self.set_segments(kept.to_vec());
         writer.folder_changed = true;
         for segment in gone {
@@ -163,138 +172,120 @@ impl Log {
         Ok(gone.len())
     }
 
+    /// Schedules renamed files for removal after `file.delete.delay.ms`, which gives running reads time to finish.
+    pub(crate) fn remove_later(&self, writer: &mut Writer, files: Vec<PathBuf>, now: Timestamp) {
+        let due = now.saturating_add(self.settings().file_delete_delay_ms);
+        writer.deletions.add(files, due);
+        self.dir.note_change();
+        self.dir.attention.notify_one();
+    }
+
+    /// Removes files whose deletion delay has passed.
+    pub fn delete_expired_files(&self, now: Timestamp) -> io::Result<usize> {
+        let due = self.writer().deletions.take_due(now);
+        due.iter().try_for_each(|path| remove_if_there(path))?;
+        Ok(due.len())
+    }
+}
+
+/// All that decides which segments of a log may be deleted, as it was at one moment.
+pub(super) struct Retention {
+    settings: Arc<LogSettings>,
+    segments: Segments,
+    /// The local start offset.
+    start: Offset,
+    high_watermark: Offset,
+    end: Offset,
+    /// `Log::removable_below`, if the log is copied to remote storage.
+    copied_below: Option<Offset>,
+    is_follower: bool,
+    is_space_low: bool,
+    /// The damaged ranges that another replica may still have.
+    holes: Vec<Range<Offset>>,
+    advances: ClockAdvances,
+}
+
+impl Retention {
     /// How many of the oldest segments can be deleted.
     /// A segment can go if it lies below the log start offset, if the log is still at least `retention.bytes` large
     /// without it, or if it is older than `retention.ms`. Only the records below `counted_below` count towards the size.
-    fn count_deletable(
-        &self,
-        segments: &[Arc<Segment>],
-        settings: &LogSettings,
-        counted_below: Offset,
-        now: Timestamp,
-    ) -> io::Result<usize> {
-        let (max_age_ms, max_bytes) = settings.local_limits();
-        let start = self.local_start();
-        let high_watermark = self.high_watermark();
+    fn count_deletable(&self, counted_below: Offset, now: Timestamp) -> io::Result<usize> {
+        let segments = &self.segments;
+        let (_, max_bytes) = self.settings.local_limits();
         // Bytes above `retention.bytes`; negative if there are none, or if there is no limit.
         let mut surplus = if max_bytes >= 0 {
             // Uncommitted records do not count. They may be truncated, and the log would then be below its limit.
-            self.bytes_below(segments, high_watermark.min(counted_below)) as i64 - max_bytes
+            segments.bytes_below(self.high_watermark.min(counted_below), self.end) as i64 - max_bytes
         } else {
             -1
         };
         let mut count = 0;
         for (index, segment) in segments.iter().enumerate() {
             let next = segments.get(index + 1).map(|next| next.base_offset);
-            let end = next.unwrap_or_else(|| self.end_offset());
-            if end > high_watermark
-                || self.must_keep(settings, end, next.is_none())
-                || (next.is_none() && segment.size() == 0)
-            {
+            let end = next.unwrap_or(self.end);
+            if self.must_keep(end, next.is_none()) || (next.is_none() && segment.size() == 0) {
                 break;
             }
             // As in Kafka, DeleteRecords leaves the active segment in place, unless its space is needed.
-            let below_start = end <= start && (next.is_some() || self.space().is_some_and(Space::is_low));
+            let below_start = end <= self.start && (next.is_some() || self.is_space_low);
             let size = segment.size() as i64;
             let too_much = surplus >= size && surplus > 0;
-            if !(below_start || too_much || self.is_too_old(segment, max_age_ms, now)?) {
+            if !(below_start || too_much || self.is_too_old(segment, now)?) {
                 break;
             }
             surplus -= size;
             count += 1;
         }
-        while self.is_replicated.load(Ordering::Relaxed) && self.would_pass_hole(segments, count) {
+        while self.would_pass_hole(count) {
             count -= 1;
         }
         Ok(count)
     }
 
-    /// Whether the segment that ends at this offset must stay regardless of age and size, because it is not in remote
-    /// storage yet, or because the leader has not deleted it.
-    fn must_keep(&self, settings: &LogSettings, end: Offset, is_active: bool) -> bool {
-        if settings.tiering == Tiering::Copying {
-            !is_active && end > self.removable_below()
-        } else {
-            self.is_follower() && end > self.local_start()
-        }
+    /// Whether the segment that ends at this offset must stay regardless of age and size, because it is not
+    /// committed, is not in remote storage yet, or the leader has not deleted it.
+    fn must_keep(&self, end: Offset, is_active: bool) -> bool {
+        let is_needed = match self.copied_below {
+            Some(copied_below) => !is_active && end > copied_below,
+            None => self.is_follower && end > self.start,
+        };
+        is_needed || end > self.high_watermark
     }
 
     /// The earliest time at which the first segment may become deletable, unless the log changes.
-    pub(super) fn next_retention(&self) -> Timestamp {
-        let settings = self.settings();
-        let segments = self.segments();
-        let start = self.local_start();
-        let (first, end) = match &*segments {
-            [_, second, ..] if second.base_offset <= start => return NEXT_RUN,
+    pub(super) fn next_due(&self) -> Timestamp {
+        let segments = &self.segments;
+        let (first, end) = match &**segments {
+            [_, second, ..] if second.base_offset <= self.start => return NEXT_RUN,
             [first, second, ..] => (first, second.base_offset),
-            [only] if only.size() > 0 && self.end_offset() <= start => return NEXT_RUN,
-            [only] if only.size() > 0 => (only, self.end_offset()),
+            [only] if only.size() > 0 && self.end <= self.start => return NEXT_RUN,
+            [only] if only.size() > 0 => (only, self.end),
             _ => return NEVER,
         };
-        let (max_age_ms, max_bytes) = settings.local_limits();
-        if end > self.high_watermark() || self.must_keep(&settings, end, segments.len() == 1) {
+        let (max_age_ms, max_bytes) = self.settings.local_limits();
+        if self.must_keep(end, segments.len() == 1) {
             NEVER
         } else if (0..=bytes_of(&segments[1..]) as i64).contains(&max_bytes) {
             NEXT_RUN
         } else if max_age_ms < 0 {
             NEVER
         } else {
-            let expires = |time: Timestamp| time.saturating_sub(self.advanced_ms(first)).saturating_add(max_age_ms);
+            let advanced = advanced_ms(&self.advances, first);
+            let expires = |time: Timestamp| time.saturating_sub(advanced).saturating_add(max_age_ms);
             latest_time(first).map_or(NEXT_RUN, expires)
         }
     }
 
     /// Whether the first `count` segments end with missing records. Their age is unknown, so the log start offset must
     /// not pass them: the replica that still has them would delete them.
-    fn would_pass_hole(&self, segments: &[Arc<Segment>], count: usize) -> bool {
-        let start = segments.get(count).map_or(self.end_offset(), |next| next.base_offset);
-        count > 0 && self.damage_in(start - 1..start).is_some()
+    fn would_pass_hole(&self, count: usize) -> bool {
+        let start = self.segments.get(count).map_or(self.end, |next| next.base_offset);
+        count > 0 && self.holes.iter().any(|hole| hole.contains(&(start - 1)))
     }
 
-    /// The size of the batches below this offset.
-    pub(super) fn bytes_below(&self, segments: &[Arc<Segment>], offset: Offset) -> u64 {
-        if offset >= self.end_offset() {
-            return self.size();
-        }
-        let (whole, rest) = segments.split_at(segment_of(segments, offset));
-        let found = rest
-            .first()
-            .and_then(|segment| segment.locate(offset, segment.size()).ok()?);
-        bytes_of(whole) + found.map_or(0, |(position, _)| position)
-    }
-
-    /// Schedules renamed files for removal after `file.delete.delay.ms`, which gives running reads time to finish.
-    pub(crate) fn remove_later(&self, writer: &mut Writer, files: Vec<PathBuf>, now: Timestamp) {
-        let due = now.saturating_add(self.settings().file_delete_delay_ms);
-        writer.set_aside.extend(files.into_iter().map(|path| (due, path)));
-        self.note_change();
-        self.place.attention.notify_one();
-    }
-
-    /// When `delete_expired_files` has something to do.
-    pub(super) fn next_deletion(&self) -> Timestamp {
-        let writer = self.writer();
-        writer.set_aside.iter().map(|(due, _)| *due).min().unwrap_or(NEVER)
-    }
-
-    /// Removes files whose deletion delay has passed.
-    pub fn delete_expired_files(&self, now: Timestamp) -> io::Result<usize> {
-        let due: Vec<_> = {
-            let mut writer = self.writer();
-            let (due, later) = std::mem::take(&mut writer.set_aside)
-                .into_iter()
-                .partition(|(at, _)| *at <= now);
-            writer.set_aside = later;
-            due
-        };
-        for (_, path) in &due {
-            remove_if_there(path)?;
-        }
-        Ok(due.len())
-    }
-
-    fn is_too_old(&self, segment: &Segment, max_age_ms: i64, now: Timestamp) -> io::Result<bool> {
-        let now = now.saturating_add(self.advanced_ms(segment));
+    fn is_too_old(&self, segment: &Segment, now: Timestamp) -> io::Result<bool> {
+        let (max_age_ms, _) = self.settings.local_limits();
+        let now = now.saturating_add(advanced_ms(&self.advances, segment));
         let is_expired = |time: Timestamp| now.saturating_sub(time) > max_age_ms;
         let has_expired = || latest_time(segment).map(is_expired);
         if max_age_ms < 0 || !has_expired()? {
@@ -306,6 +297,22 @@ impl Log {
         let _ = segment.confirm_largest(is_file_young);
         has_expired()
     }
+
+    /// The setting because of which these segments are deleted, for the log line.
+    fn reason(&self, deleted: &[Arc<Segment>], now: Timestamp) -> String {
+        let (max_age_ms, max_bytes) = self.settings.local_limits();
+        let is_old = |segment: &Arc<Segment>| self.is_too_old(segment, now).unwrap_or(false);
+        let local = if self.settings.tiering == Tiering::Copying {
+            "local."
+        } else {
+            ""
+        };
+        if deleted.last().is_some_and(is_old) {
+            format!("{local}retention.ms is {max_age_ms}")
+        } else {
+            format!("{local}retention.bytes is {max_bytes}")
+        }
+    }
 }
 
 /// The time from which a segment's age counts. Without any timestamp, that is the modification time of its file.
@@ -315,5 +322,42 @@ pub(super) fn latest_time(segment: &Segment) -> io::Result<Timestamp> {
         // A bad sector must not take the whole log dir offline at every start.
         Err(error) if limits::is_bad_sector(&error) => segment.modified(),
         latest => latest,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::log_folder::LogFolder;
+
+    #[test]
+    fn a_size_limit_deletes_nothing_that_is_uncommitted_uncopied_or_kept_by_another_replica() {
+        let (_dir, folder) = LogFolder::temporary();
+        let segment = |base| Arc::new(Segment::new(&folder, base, 100, &folder.pool));
+        let deletable = |change: fn(&mut Retention)| {
+            let mut retention = Retention {
+                settings: Arc::new(LogSettings {
+                    retention_bytes: 0,
+                    retention_ms: -1,
+                    ..LogSettings::default()
+                }),
+                segments: Segments::new(Vec::from([0, 10, 20].map(segment))),
+                start: 0,
+                high_watermark: 30,
+                end: 30,
+                copied_below: None,
+                is_follower: false,
+                is_space_low: false,
+                holes: Vec::new(),
+                advances: ClockAdvances::default(),
+            };
+            change(&mut retention);
+            retention.count_deletable(Offset::MAX, 0).unwrap()
+        };
+        assert_eq!(deletable(|_| {}), 3);
+        assert_eq!(deletable(|log| log.high_watermark = 29), 2);
+        assert_eq!(deletable(|log| log.copied_below = Some(10)), 1);
+        assert_eq!(deletable(|log| (log.is_follower, log.start) = (true, 10)), 1);
+        assert_eq!(deletable(|log| log.holes.push(15..30)), 1);
     }
 }

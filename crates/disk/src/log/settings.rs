@@ -2,7 +2,7 @@
 
 use crate::storage::segment::Layout;
 use ottla_records::validate::{BatchRules, Rejection};
-use ottla_types::ErrorCode;
+use ottla_types::{ErrorCode, Offset};
 
 /// One field for each topic config that a log obeys. A retention of -1 means no limit.
 /// `TopicConfig` explains the fields.
@@ -133,15 +133,19 @@ impl LogSettings {
     }
 
     /// The age at which a segment is closed: `segment.ms`, or `max.compaction.lag.ms` if that is shorter, minus a
-    /// jitter. The jitter depends on `seed` and prevents the segments of many partitions from being closed at the same
-    /// moment.
-    pub(crate) fn segment_age_ms(&self, seed: u64) -> i64 {
+    /// jitter. The jitter prevents the segments of many partitions from being closed at the same moment. It differs
+    /// between segments and partitions, but is the same at every call.
+    pub(crate) fn segment_age_ms(&self, partition: &str, base_offset: Offset) -> i64 {
         let mut age = self.segment_ms;
         if self.batches.compacted && self.max_compaction_lag_ms > 0 {
             age = age.min(self.max_compaction_lag_ms);
         }
         let span = self.segment_jitter_ms.min(self.segment_ms);
-        let jitter = if span > 0 { (seed % span as u64) as i64 } else { 0 };
-        age - jitter
+        if span > 0 {
+            let name = u64::from(crc32c::crc32c(partition.as_bytes()));
+            let seed = (name ^ base_offset as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 1;
+            age -= (seed % span as u64) as i64;
+        }
+        age
     }
 }

@@ -7,23 +7,25 @@
 //!
 //! The leader epochs reach back to the log start. Segments, recovery and repair only know the local start.
 
+use crate::log::advances::advanced_ms;
 use crate::log::dirs::LogDirs;
 use crate::log::dirs::schedule::{NEVER, Task};
 use crate::log::epochs::Epochs;
 use crate::log::integrity::repair::has_changed;
 use crate::log::producers::Producers;
 use crate::log::read::ReadError;
-use crate::log::replica::{Log, Writer, bytes_of, half_done, segment_of};
+use crate::log::replica::{Log, Writer, half_done};
 use crate::log::retention::latest_time;
+use crate::log::segments::{bytes_of, segment_of};
 use crate::log::settings::Tiering;
-use crate::log::start::{self, StoredStart};
+use crate::log::start::StoredStart;
 use crate::storage::epoch_checkpoint::EpochEntry;
 use crate::storage::index_builder::{DEFAULT_INTERVAL, IndexBuilder};
 use crate::storage::producer_snapshot::ProducerEntry;
 use crate::storage::{folder, producer_snapshot, replace, txn_index};
 use ottla_records::batch::batches;
 use ottla_records::validate::Rejection;
-use ottla_system::locks::atomic::{AtomicI64, Ordering};
+use ottla_system::locks::atomic::Ordering;
 use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use std::io;
@@ -32,29 +34,6 @@ use std::sync::Arc;
 
 /// The indexes of a large copy are sparser than the local ones, so that they need less than 1 MiB of memory.
 const MAX_INDEX_ENTRIES: u64 = 16_000;
-
-/// Both change only under the writer lock.
-pub(super) struct TierOffsets {
-    pub local_start: AtomicI64,
-    /// This is not stored. So after a start or a move, retention waits until the broker has learned of the copies again.
-    copied_end: AtomicI64,
-}
-
-impl TierOffsets {
-    pub fn new(local_start: Offset) -> TierOffsets {
-        TierOffsets {
-            local_start: AtomicI64::new(local_start),
-            copied_end: AtomicI64::new(0),
-        }
-    }
-
-    /// Call this after a truncation.
-    pub fn clamp(&self, start: Offset, end: Offset) {
-        let local_start = self.local_start.load(Ordering::Acquire);
-        self.local_start.store(local_start.clamp(start, end), Ordering::Release);
-        self.copied_end.store(0, Ordering::Release);
-    }
-}
 
 /// What a replica must know about the records that are only in remote storage, to continue after them.
 #[derive(Clone, Debug, Default)]
@@ -104,26 +83,17 @@ impl LogDirs {
 impl Log {
     /// The lowest offset that can be read from this disk. Without remote storage that is the log start offset.
     pub fn local_start(&self) -> Offset {
-        self.tier.local_start.load(Ordering::Acquire)
-    }
-
-    pub fn is_only_in_tier(&self, offset: Offset) -> bool {
-        offset < self.local_start() && offset >= self.log_start()
-    }
-
-    /// The first local offset that is not known to be in remote storage.
-    pub fn copied_end(&self) -> Offset {
-        self.tier.copied_end.load(Ordering::Acquire).max(self.local_start())
+        self.offsets.local_start()
     }
 
     /// Notes that the records below `end` are in remote storage, so that retention may remove them here. `last_epoch` is
     /// the leader epoch of the last copied record. If the log has another one there, it was truncated, and nothing changes.
     pub fn set_copied_end(&self, end: Offset, last_epoch: Option<LeaderEpoch>) {
-        if end != self.copied_end() {
+        if end != self.offsets.copied_end() {
             let _writer = self.writer();
-            if end <= self.end_offset() && self.epoch_at(end - 1) == last_epoch {
-                self.tier.copied_end.store(end, Ordering::Release);
-                self.note_change();
+            if end <= self.end_offset() && self.epochs.at(end - 1) == last_epoch {
+                self.offsets.set_copied_end(end);
+                self.dir.note_change();
             }
         }
     }
@@ -143,36 +113,25 @@ impl Log {
     /// The offset below which retention may remove local segments. It removes none while the producers must be replayed
     /// from the local batches, or while the log is doubtful, because its later producer snapshots may be wrong.
     pub(super) fn removable_below(&self) -> Offset {
-        if self.needs_replay() || self.doubtful_from().is_some() {
+        if self.integrity.needs_replay() || self.integrity.doubtful_from().is_some() {
             self.local_start()
         } else if is_switched_on(Rule::KeepUncopied) {
-            self.copied_end()
+            self.offsets.copied_end()
         } else {
             self.high_watermark()
         }
-    }
-
-    pub fn tiering_due_at(&self, at: Timestamp) {
-        self.place
-            .dir()
-            .inspect(|dir| dir.schedule.set_due(Task::Tiering, self, at));
-    }
-
-    pub fn leader_epochs(&self) -> Vec<EpochEntry> {
-        self.epochs().entries().to_vec()
     }
 
     /// Replaces the leader epochs, unless they have changed since they were `before`.
     pub fn correct_epochs(&self, before: &[EpochEntry], corrected: &[EpochEntry]) -> Result<(), Rejection> {
         let _writer = self.writer();
         self.usable()?;
-        let mut epochs = self.epochs_mut();
-        if epochs.entries() != before || corrected == before {
+        if self.epochs.read().entries() != before || corrected == before {
             return Ok(());
         }
-        *epochs = Epochs::new(corrected.to_vec());
-        epochs.truncate_start(self.log_start());
-        self.guarded_unless_full(self.write_epochs(&epochs, false))
+        let mut corrected = Epochs::new(corrected.to_vec());
+        corrected.truncate_start(self.log_start());
+        self.guarded_unless_full(self.epochs.change(&self.folder, false, |epochs| *epochs = corrected))
     }
 
     pub fn copy_lag(&self) -> CopyLag {
@@ -180,34 +139,28 @@ impl Log {
             return CopyLag::default();
         }
         let segments = self.segments();
-        let waiting = &segments[segment_of(&segments, self.copied_end())..segments.len() - 1];
+        let waiting = &segments[segment_of(&segments, self.offsets.copied_end())..segments.len() - 1];
         CopyLag {
             segments: waiting.len(),
             bytes: bytes_of(waiting),
         }
     }
 
-    /// The size of the segment with this offset and of those after it. This reads no file.
-    pub fn size_from(&self, offset: Offset) -> u64 {
-        let segments = self.segments();
-        bytes_of(&segments[segment_of(&segments, offset)..])
-    }
-
     /// The size of the committed records from this offset on.
     pub fn committed_bytes_from(&self, offset: Offset) -> u64 {
-        let segments = self.segments();
-        let committed = self.bytes_below(&segments, self.high_watermark());
-        committed.saturating_sub(self.bytes_below(&segments, offset))
+        let (high_watermark, end, segments) = (self.high_watermark(), self.end_offset(), self.segments());
+        let committed = segments.bytes_below(high_watermark, end);
+        committed.saturating_sub(segments.bytes_below(offset, end))
     }
 
     /// The offsets and the size of the first segment that is not copied yet, once it is closed and its transactions have ended.
     pub fn next_to_copy(&self) -> Option<(Range<Offset>, u64)> {
         let segments = self.segments();
-        let [segment, next, ..] = &segments[segment_of(&segments, self.copied_end())..] else {
+        let [segment, next, ..] = segments.starting_at(self.offsets.copied_end()) else {
             return None;
         };
         let offsets = segment.base_offset.max(self.local_start())..next.base_offset;
-        let is_ready = offsets.end <= self.last_stable_offset() && !self.needs_replay();
+        let is_ready = offsets.end <= self.last_stable_offset() && !self.integrity.needs_replay();
         (is_ready && self.settings().tiering == Tiering::Copying).then(|| (offsets, segment.size()))
     }
 
@@ -215,7 +168,7 @@ impl Log {
     /// This may read a file.
     pub fn delays_copy(&self, offset: Offset, now: Timestamp) -> bool {
         let (settings, segments) = (self.settings(), self.segments());
-        let [segment, later @ ..] = &segments[segment_of(&segments, offset)..] else {
+        let [segment, later @ ..] = segments.starting_at(offset) else {
             return false;
         };
         if settings.copy_lag_ms == 0 || u64::try_from(settings.copy_lag_bytes).is_ok_and(|lag| bytes_of(later) >= lag) {
@@ -225,11 +178,14 @@ impl Log {
             return true;
         }
         // A timestamp in the future must not delay the copy.
-        let age = latest_time(segment).map(|time| now.saturating_add(self.advanced_ms(segment)).saturating_sub(time));
+        let age = latest_time(segment).map(|time| {
+            now.saturating_add(advanced_ms(&self.dir.advances(), segment))
+                .saturating_sub(time)
+        });
         let Some(age) = age.ok().filter(|age| (0..settings.copy_lag_ms).contains(age)) else {
             return false;
         };
-        self.tiering_due_at(now.saturating_add(settings.copy_lag_ms - age));
+        self.dir.tiering_due_at(now.saturating_add(settings.copy_lag_ms - age));
         true
     }
 
@@ -264,7 +220,10 @@ impl Log {
         size: u64,
     ) -> Result<ClosedSegment, ReadError> {
         // DeleteRecords may have cut inside a batch.
-        let base = self.header_at(next).map_or(next, |first| first.base_offset.min(next));
+        let base = self
+            .segments()
+            .header_at(next)
+            .map_or(next, |first| first.base_offset.min(next));
         let interval = DEFAULT_INTERVAL.max((size / MAX_INDEX_ENTRIES) as u32);
         let mut closed = ClosedSegment::default();
         let mut builder = IndexBuilder::new(base, interval);
@@ -272,7 +231,7 @@ impl Log {
         while next < end {
             let bytes = self.read_intact(std::mem::replace(&mut next, end)..end)?;
             for batch in batches(&bytes) {
-                if self.has_wrong_epoch(&batch.header) && self.is_replicated.load(Ordering::Relaxed) {
+                if self.epochs.contradict(&batch.header) && self.is_replicated.load(Ordering::Relaxed) {
                     return Err(ReadError::Corrupt);
                 }
                 builder.add(closed.size, &batch.header);
@@ -298,7 +257,7 @@ impl Log {
     /// The leader epochs and producers for a replica whose local log begins at `offset`, the base offset of a segment.
     pub(super) fn boundary_at(&self, offset: Offset, now: Timestamp) -> Result<TierBoundary, Rejection> {
         let local_start = self.local_start();
-        let mut epochs = self.leader_epochs();
+        let mut epochs = self.epochs.entries();
         epochs.retain(|entry| entry.start < offset);
         let producers = self.producers_at(offset, now).and_then(|(producers, is_hidden)| {
             let is_removed = (local_start..self.local_start()).contains(&offset);
@@ -336,37 +295,27 @@ impl Log {
         let mut epochs = Epochs::new(boundary.epochs.clone());
         epochs.truncate_start(start);
         epochs.truncate_end(end);
-        self.write_epochs(&epochs, true)?;
-        *self.epochs_mut() = epochs;
+        self.epochs.replace(&self.folder, epochs)?;
         if is_switched_on(Rule::RestoreProducers) {
             writer.producers = Producers::from_snapshot(&boundary.producers, now);
         }
         self.publish_unstable(writer);
         self.roll_at(writer, end, now)?;
-        self.flush_boundary(end)?;
+        self.folder.flush_boundary(start, end)?;
         self.cut_local_start(writer, end)?;
-        start::flush(&self.folder)?;
-        self.recovery_point.store(end, Ordering::Release);
+        self.folder.flush_start()?;
+        self.offsets.raise_recovery_point(end);
         self.delete_below(writer, end, now).map(drop)
-    }
-
-    /// Flushes the producer snapshot at a new local start, because it cannot be rebuilt once the earlier segments are gone.
-    /// `flush` misses that snapshot if it has flushed the previous segment before the roll.
-    pub(super) fn flush_boundary(&self, local_start: Offset) -> io::Result<()> {
-        if self.log_start() < local_start {
-            replace::sync_file(&self.folder.file(local_start, folder::SNAPSHOT))?;
-            replace::sync_folder(&self.path())?;
-        }
-        Ok(())
     }
 
     /// Like `cut_start`, for records that stay in remote storage.
     pub(super) fn cut_local_start(&self, _writer: &Writer, local_start: Offset) -> io::Result<()> {
         if local_start > self.local_start() {
             let start = self.log_start();
-            let stored = StoredStart::new(start, self.last_deleted_epoch(start), local_start);
-            start::note(&self.folder, &self.place, stored)?;
-            self.set_local_start(local_start);
+            let stored = StoredStart::new(start, self.folder.last_deleted_epoch(start), local_start);
+            self.folder.note_start(stored)?;
+            self.offsets.raise_local_start(local_start);
+            self.dir.note_change();
         }
         Ok(())
     }

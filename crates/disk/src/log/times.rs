@@ -36,7 +36,7 @@ impl Log {
             let hint = hint.filter(|entry| segment.is_time_of_batch(entry));
             let from = hint.map_or(segment.base_offset, |entry| entry.offset).max(start);
             let wanted = |header: &BatchHeader| header.max_timestamp >= timestamp && header.last_offset() >= start;
-            let found = self.first_record(segment, from, wanted, |record_time, offset| {
+            let found = first_record(segment, from, wanted, |record_time, offset| {
                 record_time >= timestamp && offset >= start
             })?;
             if found.is_some() {
@@ -63,34 +63,33 @@ impl Log {
         let largest = entry.timestamp;
         let from = entry.offset;
         let wanted = |header: &BatchHeader| header.max_timestamp == largest;
-        self.first_record(segment, from, wanted, |timestamp, _| timestamp == largest)
+        first_record(segment, from, wanted, |timestamp, _| timestamp == largest)
     }
+}
 
-    /// Searches the segment, beginning with the batch that holds `from`. `wanted` selects batches, `matches` selects a
-    /// record in them.
-    fn first_record(
-        &self,
-        segment: &Segment,
-        from: Offset,
-        wanted: impl Fn(&BatchHeader) -> bool,
-        matches: impl Fn(Timestamp, Offset) -> bool,
-    ) -> Result<Option<TimedOffset>, ReadError> {
-        let size = segment.size();
-        let Some((mut position, _)) = segment.locate(from, size)? else {
-            return Ok(None);
-        };
-        loop {
-            let mut candidate = None;
-            segment.walk(position, size, SMALL_WINDOW, |at, header| {
-                candidate = wanted(header).then_some((at, *header));
-                candidate.is_none()
-            })?;
-            let Some((at, header)) = candidate else { return Ok(None) };
-            if let Some(found) = record_in(segment, at, &header, &matches)? {
-                return Ok(Some(found));
-            }
-            position = at + header.size().unwrap_or(HEADER_SIZE) as u64;
+/// Searches the segment, beginning with the batch that holds `from`. `wanted` selects batches, `matches` selects a
+/// record in them.
+fn first_record(
+    segment: &Segment,
+    from: Offset,
+    wanted: impl Fn(&BatchHeader) -> bool,
+    matches: impl Fn(Timestamp, Offset) -> bool,
+) -> Result<Option<TimedOffset>, ReadError> {
+    let size = segment.size();
+    let Some((mut position, _)) = segment.locate(from, size)? else {
+        return Ok(None);
+    };
+    loop {
+        let mut candidate = None;
+        segment.walk(position, size, SMALL_WINDOW, |at, header| {
+            candidate = wanted(header).then_some((at, *header));
+            candidate.is_none()
+        })?;
+        let Some((at, header)) = candidate else { return Ok(None) };
+        if let Some(found) = record_in(segment, at, &header, &matches)? {
+            return Ok(Some(found));
         }
+        position = at + header.size().unwrap_or(HEADER_SIZE) as u64;
     }
 }
 

@@ -226,8 +226,8 @@ impl Log {
     pub fn begin_verification(&self, beginner: &TxnProducer, now: Timestamp) -> Result<Option<Proof>, Rejection> {
         let mut writer = self.writer();
         let guard = writer.producers.begin_verification(beginner, now)?;
-        self.note_change();
-        if self.holds_transaction_of(&writer.producers, beginner.id) {
+        self.dir.note_change();
+        if self.held.includes(&writer.producers, beginner.id) {
             let message = "It is not known yet whether the transaction is still open";
             return Err(Rejection::new(ErrorCode::CoordinatorLoadInProgress, message));
         }

@@ -232,7 +232,7 @@ impl ClientView {
                 let last = *partition.tier.last_offset.lock();
                 Ok(last.filter(|_| is_tiered).map(at))
             }
-            special::EARLIEST_PENDING_UPLOAD => Ok(is_tiered.then(|| at(log.copied_end()))),
+            special::EARLIEST_PENDING_UPLOAD => Ok(is_tiered.then(|| at(log.offsets.copied_end()))),
             _ => {
                 let upto = self.upto;
                 // The semaphore is never closed.

@@ -49,7 +49,7 @@ pub async fn run(
             let replica_manager = replica_manager.clone();
             telling.spawn_blocking(move || {
                 replica_manager.lose(&failed);
-                failed.lost.iter().for_each(|log| log.close_idle_files());
+                failed.lost.iter().for_each(|log| log.segments().close_files());
             });
         }
     }

@@ -71,7 +71,7 @@ fn next_round(manager: &ReplicaManager, image: &Image, waiting: &mut Vec<Waiting
         let partition = manager
             .replicas
             .get(topic_id, index)
-            .filter(|partition| partition.log().is_end_unproven());
+            .filter(|partition| partition.log().integrity.is_end_unproven());
         let Some((partition, known)) = partition.zip(image.partition(topic_id, index)) else {
             return false;
         };

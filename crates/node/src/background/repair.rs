@@ -162,7 +162,7 @@ impl<'a> Attempt<'a> {
         let mut others = Vec::from_iter(known.replicas.iter().copied().filter(|id| *id != own));
         others.sort_by_key(|id| (*id != known.leader, !known.isr.contains(id)));
         self.drop_deleted_beginning(&others).await?;
-        if self.log.is_damaged() {
+        if self.log.integrity.is_damaged() {
             let is_compacted = self.log.copy_must_reach().is_some() && is_switched_on(Rule::CopyFromOneReplica);
             // If the loss is accepted, pieces of different replicas are still better than a gap.
             if is_compacted && !others.is_empty() && self.accepted_loss.is_empty() {
@@ -226,7 +226,7 @@ impl<'a> Attempt<'a> {
     async fn mend_segments(&mut self, others: &[NodeId]) -> io::Result<()> {
         let mut result = Ok(());
         let mut from = 0;
-        while let Some(range) = self.log.damage_in(from..Offset::MAX) {
+        while let Some(range) = self.log.integrity.damage_in(from..Offset::MAX) {
             let offset = range.start.max(from);
             from = self.log.segment_end(offset).max(offset + 1);
             result = result.and(self.mend_segment(offset, others).await);
@@ -280,7 +280,7 @@ impl<'a> Attempt<'a> {
     fn misses_remote_records(&self) -> bool {
         let known = self.image.partition(self.partition.topic_id, self.partition.index);
         let answer = known.and_then(|known| self.errors.get(&known.leader));
-        answer == Some(&ErrorCode::OffsetMovedToTieredStorage) && self.log.needs_replay()
+        answer == Some(&ErrorCode::OffsetMovedToTieredStorage) && self.log.integrity.needs_replay()
     }
 
     async fn copy_from_any(&mut self, others: &[NodeId]) -> io::Result<()> {
@@ -298,6 +298,7 @@ impl<'a> Attempt<'a> {
         let offsets = self.log.local_start()..until;
         for needed in [
             self.log
+                .integrity
                 .damage_in(offsets.clone())
                 .map_or(offsets.start, |damaged| damaged.start),
             until - 1,
@@ -339,7 +340,7 @@ impl<'a> Attempt<'a> {
                 is_in_sync: false,
                 detects_holes: true,
             };
-            (offset < self.log.copied_end()).then_some(())?;
+            (offset < self.log.offsets.copied_end()).then_some(())?;
             return Some((self.partition.remote_batches(offset).await?, source));
         }
         let peers = &mut *self.peers;
@@ -398,7 +399,7 @@ impl<'a> Attempt<'a> {
     fn failed(&self, error: &io::Error) {
         let (partition, log) = (self.partition, &self.log);
         // This replica may have lost its log start offset, so that it misses records which were deleted on purpose.
-        if let Some(last) = log.damaged_ranges().pop()
+        if let Some(last) = log.integrity.damaged_ranges().pop()
             && log.advance_log_start(self.deleted_below.min(last.end)).is_ok()
         {
             partition.waiters.wake_all();

@@ -139,7 +139,7 @@ impl Unverified {
         let partition = replica_manager.replicas.find_existing(self.topic_id, self.index).ok()?;
         let offsets = self.offsets.clone();
         let verify = move || {
-            let log = Some(partition.log()).filter(|log| log.doubtful_from().is_none())?;
+            let log = Some(partition.log()).filter(|log| log.integrity.doubtful_from().is_none())?;
             // The log may have changed since the offsets were chosen.
             let from = offsets.start.max(log.local_start()).min(log.end_offset());
             partition.check(from..offsets.end, 1).ok()

@@ -202,7 +202,7 @@ impl Hanging {
             let node = self.transactions.node_id();
             // A leader that has not served this replica yet may still hand over to it.
             let log = partition.log();
-            let has_followed = !log.is_end_unproven() && !log.needs_replay();
+            let has_followed = !log.integrity.is_end_unproven() && !log.integrity.needs_replay();
             let may_lead = |known: &metadata::Partition| open.may_lack_marker && !(known.has_leader() && has_followed);
             let leads_soon = known.is_some_and(|known| known.leader == node || may_lead(known));
             return if leads_soon {
@@ -224,7 +224,7 @@ impl Hanging {
             partition: open.index,
         };
         let expected_outcome = self.transactions.expected_outcome(&image, &unended).await;
-        let has_lost = |coordinator: &Arc<Partition>| coordinator.log().has_lost_records();
+        let has_lost = |coordinator: &Arc<Partition>| coordinator.log().integrity.has_lost_records();
         let can_hang = open.may_lack_marker || self.unreplicated_coordinators().iter().any(has_lost);
         match expected_outcome {
             Err(ErrorCode::CoordinatorLoadInProgress) => CheckOutcome::TooEarly,
@@ -304,7 +304,7 @@ fn open_in(partition: &Partition) -> Vec<Open> {
             producer_id,
             first_offset,
             last_offset: log.producer(producer_id).map_or(-1, |producer| producer.last_offset),
-            may_lack_marker: log.may_lack_markers(),
+            may_lack_marker: log.integrity.may_lack_markers(),
         });
     open.collect()
 }

@@ -167,7 +167,7 @@ fn skip_damage(partition: &Partition, log: &Log, offset: Offset) -> Result<Offse
 /// Whether the producer's transaction with a record at `offset` was committed. `None` if it is still open, or if it is aborted by
 /// a marker at `readable_from` or later.
 fn outcome(log: &Log, (producer, offset): (ProducerId, Offset), readable_from: Offset) -> io::Result<Option<bool>> {
-    let aborted = log.aborted_transactions(offset, offset + 1)?;
+    let aborted = log.segments().aborted_transactions(offset, offset + 1)?;
     if let Some(aborted) = aborted.iter().find(|aborted| aborted.producer_id == producer) {
         return Ok((aborted.last_offset < readable_from).then_some(false));
     }
@@ -360,7 +360,7 @@ mod tests {
         let partition = Partition::new("t".into(), Uuid::ONE, 0, log.clone(), brokers);
         partition.follow_metadata(&metadata::Partition::new(0, vec![1, 2], vec![Uuid::ONE; 2], vec![1]));
         assert!(skip_damage(&partition, &log, 1).is_err_and(|why| why.contains("waits")));
-        assert_eq!(log.damage_in(0..4), Some(1..3));
+        assert_eq!(log.integrity.damage_in(0..4), Some(1..3));
         assert_eq!(log.read(3, 1, true, 4).unwrap().first_offset, 3);
     }
 
@@ -390,7 +390,7 @@ mod tests {
         let folder = Scratch::make().unwrap();
         let log = without_abort_marker(&folder);
         std::fs::write(log.path().join(FIRST_SEGMENT).with_extension("txnindex"), [0xff; 34]).unwrap();
-        assert!(log.aborted_transactions(0, 1).is_err());
+        assert!(log.segments().aborted_transactions(0, 1).is_err());
         assert_eq!(ended_in(log), []);
     }
 }

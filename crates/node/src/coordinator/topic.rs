@@ -46,8 +46,8 @@ impl Host {
             image: self.published.newest(),
             config: (self.config)(),
             is_writable: partition.state().has_enough_in_sync(),
-            has_lost_records: log.has_lost_records(),
-            power_failed_at: log.power_failed_at(),
+            has_lost_records: log.integrity.has_lost_records(),
+            power_failed_at: log.integrity.power_failed_at(),
         }
     }
 }

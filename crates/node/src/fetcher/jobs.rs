@@ -197,7 +197,7 @@ impl FollowedLogs {
                 .lock()
                 .note_saturation(key, self.around.clock.uptime())
         };
-        partition.state().log.hold(fetched.records.len(), writer)
+        partition.state().log.dir.hold(fetched.records.len(), writer)
     }
 
     /// Runs `act` on a partition, whose log is created if it is only planned. A panic counts as an error of this

@@ -129,7 +129,10 @@ fn write_cleaner(services: &Services, exposition: &mut Exposition) {
         .iter()
         .filter(|partition| !partition.is_suspended())
         .map(|partition| partition.log());
-    let uncleanable = Vec::from_iter(logs.filter(|log| log.is_uncleanable(now)).map(|log| log.path()));
+    let uncleanable = Vec::from_iter(
+        logs.filter(|log| log.cleaning.is_uncleanable(now))
+            .map(|log| log.path()),
+    );
     let about = "Logs whose compaction has failed.";
     let mut family = exposition.family("kafka_log_logcleanermanager_uncleanable_partitions_count", Gauge, about);
     for dir in replica_manager.dirs.dirs() {

@@ -79,7 +79,7 @@ fn unstable_offsets(partition: &Partition) -> i64 {
 fn idle_producer(partition: &Partition, now: Timestamp) -> Option<ActiveProducer> {
     let log = partition.log();
     // The producers are behind the lock of appends, which a stalled disk does not release.
-    let is_stalled = log.disk_activity().is_some_and(|disk| disk.is_stalled());
+    let is_stalled = log.dir.activity().is_some_and(|disk| disk.is_stalled());
     if is_stalled || unstable_offsets(partition) == 0 {
         return None;
     }

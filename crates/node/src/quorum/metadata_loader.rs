@@ -280,10 +280,10 @@ fn open_log(
     // The snapshot was fetched from the leader, but the log was not replaced yet. Its records may never have been
     // committed, so the log starts anew after the snapshot.
     let is_older = |epoch: Option<LeaderEpoch>| epoch.zip(latest).is_some_and(|(epoch, id)| epoch < id.epoch);
-    let overtaken = is_older(log.latest_epoch())
+    let overtaken = is_older(log.epochs.latest())
         || [from - 1, from]
             .into_iter()
-            .any(|offset| is_older(log.epoch_at(offset)));
+            .any(|offset| is_older(log.epochs.at(offset)));
     if log.end_offset() < from || (overtaken && !latest.is_some_and(|id| has_epoch_of(&log, id))) {
         let begun = log.truncate_fully_and_start_at(from, now);
         begun.map_err(|error| StoreError::new("cannot begin the metadata log", error.message))?;
@@ -313,9 +313,9 @@ fn open_options(log_start: Offset, from: Offset, now: Timestamp) -> LogOpenOptio
 /// Whether one of the batches around the end of the snapshot has its epoch. An older epoch beside it is then damage, which no
 /// checksum covers.
 fn has_epoch_of(log: &Log, snapshot: SnapshotId) -> bool {
-    let [last, next] = [snapshot.end_offset - 1, snapshot.end_offset].map(|offset| log.header_at(offset));
-    let before = last.and_then(|last| log.header_at(last.base_offset - 1));
-    let after = next.and_then(|next| log.header_at(next.next_offset()));
+    let [last, next] = [snapshot.end_offset - 1, snapshot.end_offset].map(|offset| log.segments().header_at(offset));
+    let before = last.and_then(|last| log.segments().header_at(last.base_offset - 1));
+    let after = next.and_then(|next| log.segments().header_at(next.next_offset()));
     [before, last, next, after]
         .iter()
         .flatten()

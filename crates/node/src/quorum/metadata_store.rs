@@ -283,7 +283,7 @@ impl MetadataStore {
     /// Applies all records below `high_watermark`, and makes them readable.
     pub fn commit(&self, high_watermark: Offset) -> Result<(), StoreError> {
         if let Some(mark) = &self.mark
-            && let Some(epoch) = self.files.log.epoch_at(high_watermark - 1)
+            && let Some(epoch) = self.files.log.epochs.at(high_watermark - 1)
         {
             mark.lock().note_committed((epoch, high_watermark))?;
         }

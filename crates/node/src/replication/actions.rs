@@ -109,7 +109,7 @@ impl Partition {
                 may_take_long(|| log.truncate_fully_and_start_at(start.unwrap_or(log.log_start()), now))?;
             }
             Action::SkipTier => self.tier.skip(state, now)?,
-            Action::CheckRoom => log.check_room(SpaceUse::Truncation)?,
+            Action::CheckRoom => log.dir.check_room(SpaceUse::Truncation)?,
             Action::CheckUsable => log.usable()?,
             Action::Answer(overlap) => {
                 let was_lost = self.brokers.placements.lacks(&key);
@@ -138,7 +138,7 @@ impl PartitionState {
     fn append_fetched(&self, fetched: &Fetched, flushes_first: bool, now: Timestamp) -> Result<bool, Rejection> {
         let log = &self.log;
         // Markers may use the whole reserve.
-        if let Err(full) = log.check_room(SpaceUse::Copy)
+        if let Err(full) = log.dir.check_room(SpaceUse::Copy)
             && batches(&fetched.records).any(|batch| !batch.header.is_control())
         {
             // Only the leader's deletions can make room here.
@@ -205,14 +205,14 @@ impl LogFacts {
             start: log.log_start(),
             end,
             high_watermark: log.high_watermark(),
-            last_epoch: log.latest_epoch(),
-            is_end_unproven: log.is_end_unproven(),
-            doubt: log.doubtful_from().map(|from| Doubt {
+            last_epoch: log.epochs.latest(),
+            is_end_unproven: log.integrity.is_end_unproven(),
+            doubt: log.integrity.doubtful_from().map(|from| Doubt {
                 from,
-                last_epoch: log.epoch_at(from - 1),
+                last_epoch: log.epochs.at(from - 1),
                 has_records: log.cut_as_follower().is_some_and(|cut| cut < end),
             }),
-            needs_replay: log.needs_replay(),
+            needs_replay: log.integrity.needs_replay(),
             is_compacted: settings.batches.compacted,
             delete_retention_ms: settings.delete_retention_ms,
             replaces_deleted_records: **log.topic() == *SHARE_GROUP_STATE,
@@ -227,12 +227,12 @@ impl LogEnd {
             start: log.log_start(),
             high_watermark: log.high_watermark(),
             end,
-            last_epoch: log.epoch_at(end - 1),
-            next_epoch: log.epoch_at(end),
-            doubtful_from: log.doubtful_from(),
-            missing_until: log.missing_until(),
-            has_lost_all: log.doubtful_from().is_some() && log.end_offset() == 0,
-            has_lost_records: log.has_lost_records(),
+            last_epoch: log.epochs.at(end - 1),
+            next_epoch: log.epochs.at(end),
+            doubtful_from: log.integrity.doubtful_from(),
+            missing_until: log.integrity.missing_until(),
+            has_lost_all: log.integrity.doubtful_from().is_some() && log.end_offset() == 0,
+            has_lost_records: log.integrity.has_lost_records(),
         }
     }
 }

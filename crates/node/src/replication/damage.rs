@@ -61,7 +61,7 @@ impl Partition {
 
     /// Call this if the log may have met damage.
     pub(super) fn request_repair(&self, state: &PartitionState) {
-        if state.log.needs_repair() {
+        if state.log.integrity.needs_repair() {
             self.notify(state, Event::DamageFound);
         }
     }
@@ -71,7 +71,7 @@ impl Partition {
         let state = self.state();
         self.notify(&state, Event::RepairBegan(self.brokers.now()));
         let is_unclean = state.log.settings().unclean_leader_election && state.directory.is_some();
-        let damaged = state.log.damaged_ranges();
+        let damaged = state.log.integrity.damaged_ranges();
         (state.log.clone(), self.machine().loss_to_accept(is_unclean, damaged))
     }
 
@@ -95,7 +95,7 @@ impl Partition {
             awaited,
             wasted_bytes,
             has_other_replicas: state.directory.is_some(),
-            needs_replay: state.log.needs_replay(),
+            needs_replay: state.log.integrity.needs_replay(),
             isr_end: state.isr_end(),
         };
         self.notify(&state, Event::RepairFailed(failure));
@@ -114,7 +114,7 @@ impl Partition {
         }
         if !self.finds_damage(offset, 1)
             && matches!(error, ReadError::Io(_))
-            && !log.is_damaged()
+            && !log.integrity.is_damaged()
             && !self.state().skips_damage()
         {
             // The batches are intact, so a transaction index is not. After an error, it is only noticed again.
@@ -122,7 +122,7 @@ impl Partition {
             self.request_repair(&self.state());
         }
         let is_hopeless = self.state().directory.is_none() || self.machine().repair().is_overdue();
-        if log.needs_repair() && !is_hopeless {
+        if log.integrity.needs_repair() && !is_hopeless {
             ErrorCode::KafkaStorageError
         } else {
             error.into()
@@ -138,15 +138,15 @@ impl Partition {
         epoch: LeaderEpoch,
         end: Offset,
     ) -> Result<bool, ErrorCode> {
-        let last = log.header_at(end.saturating_sub(1));
+        let last = log.segments().header_at(end.saturating_sub(1));
         let Some(last) = last.filter(|last| last.leader_epoch == epoch && last.next_offset() == end) else {
             return Ok(true);
         };
         let is_unlisted = |other: BatchHeader| {
-            let listed = log.epoch_at(other.base_offset);
+            let listed = log.epochs.at(other.base_offset);
             other.base_offset != last.base_offset && listed.is_some_and(|listed| listed != other.leader_epoch)
         };
-        let neighbours = [last.base_offset - 1, end].map(|offset| log.header_at(offset));
+        let neighbours = [last.base_offset - 1, end].map(|offset| log.segments().header_at(offset));
         if neighbours.into_iter().flatten().any(is_unlisted) {
             return Ok(false);
         }
@@ -177,7 +177,8 @@ impl Partition {
     pub(crate) fn verify(&self, offsets: Range<Offset>) -> Result<(), ErrorCode> {
         let log = self.log();
         let end = || {
-            log.header_at(offsets.end - 1)
+            log.segments()
+                .header_at(offsets.end - 1)
                 .map_or(offsets.end, |last| last.next_offset())
         };
         if self.state().has_others_in_sync()
@@ -193,7 +194,7 @@ impl Partition {
     /// Serves the repair of another replica, in any role. That one checks whether the records belong to its log.
     pub(crate) fn read_for_repair(&self, offset: Offset) -> PartitionData {
         let log = self.log();
-        let certain_below = log.doubtful_from().unwrap_or(Offset::MAX);
+        let certain_below = log.integrity.doubtful_from().unwrap_or(Offset::MAX);
         let read = log
             .read_intact(offset..certain_below)
             .map_err(|error| self.read_failed(error, offset));
@@ -216,7 +217,7 @@ impl Partition {
 impl PartitionState {
     /// The log, for every reader that is not a follower.
     pub fn log_for_clients(&self) -> Result<Arc<Log>, ErrorCode> {
-        let is_doubtful_follower = !self.role.leads && self.log.doubtful_from().is_some();
+        let is_doubtful_follower = !self.role.leads && self.log.integrity.doubtful_from().is_some();
         if is_doubtful_follower || self.awaits_replay() {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
@@ -236,14 +237,14 @@ impl PartitionState {
 
     /// `None` if the followers in the ISR end at different offsets, or if this replica cannot make way for them.
     fn isr_end(&self) -> Option<IsrEnd> {
-        let can_step_aside = self.brokers.can_report_log_dirs() && self.log.doubtful_from().is_none();
+        let can_step_aside = self.brokers.can_report_log_dirs() && self.log.integrity.doubtful_from().is_none();
         let end = self
             .leader
             .as_ref()
             .filter(|_| can_step_aside)?
             .lock()
             .common_end_of_isr()?;
-        Some(if self.log.damage_in(end..end + 1).is_some() {
+        Some(if self.log.integrity.damage_in(end..end + 1).is_some() {
             IsrEnd::AtDamage
         } else if end == self.log.end_offset() {
             IsrEnd::AtLogEnd
@@ -259,13 +260,17 @@ impl PartitionState {
     /// Whether the log lacks records. A copy in another log dir would not know where.
     pub(super) fn is_being_repaired(&self) -> bool {
         let log = &self.log;
-        log.needs_repair()
-            || (self.directory.is_some() && log.doubtful_from().is_some_and(|from| Some(from) < log.missing_until()))
+        log.integrity.needs_repair()
+            || (self.directory.is_some()
+                && log
+                    .integrity
+                    .doubtful_from()
+                    .is_some_and(|from| Some(from) < log.integrity.missing_until()))
     }
 
     /// Until the replay, a retry could be written twice, and consumers could get aborted records.
     fn awaits_replay(&self) -> bool {
-        self.log.needs_replay() && is_switched_on(Rule::AwaitRepair)
+        self.log.integrity.needs_replay() && is_switched_on(Rule::AwaitRepair)
     }
 }
 
@@ -367,7 +372,7 @@ mod tests {
             };
             file.write_all_at(&bytes, position).unwrap();
             assert!(partition.finds_damage(0, 1_000));
-            assert_eq!(log.damaged_ranges(), [damaged]);
+            assert_eq!(log.integrity.damaged_ranges(), [damaged]);
         }
     }
 
@@ -421,7 +426,7 @@ mod tests {
             }
             lead(&partition, vec![1, 2]);
             fail_repair(&partition, &file, 1);
-            assert_eq!(partition.log().doubtful_from().is_some(), lacks_records);
+            assert_eq!(partition.log().integrity.doubtful_from().is_some(), lacks_records);
             assert_eq!(partition.state().accepts_writes(), !lacks_records);
         }
     }
@@ -448,7 +453,7 @@ mod tests {
             if errno == EROFS {
                 assert!(partition.log().flush(0, 0).is_err());
             } else {
-                assert!(partition.log().needs_repair());
+                assert!(partition.log().integrity.needs_repair());
             }
         }
     }
@@ -462,7 +467,7 @@ mod tests {
             assert_eq!(code, ErrorCode::KafkaStorageError, "{errno}");
             assert_eq!(partition.brokers.to_repair.lock().len(), usize::from(errno == EIO));
             assert!(
-                partition.role().leads && partition.log().doubtful_from().is_none(),
+                partition.role().leads && partition.log().integrity.doubtful_from().is_none(),
                 "{errno}"
             );
         }
@@ -480,7 +485,11 @@ mod tests {
             let file = fill(&partition.log(), 3);
             lead(&partition, isr);
             fail_repair(&partition, &file, offset);
-            assert_eq!(partition.log().doubtful_from().is_some(), steps_aside, "{offset}");
+            assert_eq!(
+                partition.log().integrity.doubtful_from().is_some(),
+                steps_aside,
+                "{offset}"
+            );
         }
     }
 }

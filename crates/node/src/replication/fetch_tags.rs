@@ -134,13 +134,17 @@ pub(super) fn describe_log(log: &Log, wanted: &FetchPartition, start: Offset) ->
     let epoch = wanted.last_fetched_epoch;
     let may_meet_gaps = offset < log.high_watermark() && log.was_compacted();
     let last_deleted_epoch = last_deleted_epoch(log, wanted, start);
-    let has_last_batch = || log.header_at(offset - 1).is_some_and(|last| last.leader_epoch == epoch);
-    (may_meet_gaps || last_deleted_epoch.is_some() || log.is_damaged()).then(|| {
+    let has_last_batch = || {
+        log.segments()
+            .header_at(offset - 1)
+            .is_some_and(|last| last.leader_epoch == epoch)
+    };
+    (may_meet_gaps || last_deleted_epoch.is_some() || log.integrity.is_damaged()).then(|| {
         Box::new(LeaderLog {
             start,
             last_deleted_epoch: last_deleted_epoch.unwrap_or(-1),
-            is_damaged: log.is_damaged(),
-            has_all_tombstones: log.purged_below() <= offset,
+            is_damaged: log.integrity.is_damaged(),
+            has_all_tombstones: log.cleaning.purged_below() <= offset,
             has_last_batch: may_meet_gaps && offset > start && epoch < wanted.current_leader_epoch && has_last_batch(),
             ..LeaderLog::default()
         })
@@ -186,5 +190,5 @@ pub(crate) fn as_repair_request(request: &FetchRequest) -> Option<(Uuid, Partiti
 fn last_deleted_epoch(log: &Log, wanted: &FetchPartition, start: Offset) -> Option<LeaderEpoch> {
     let has_deleted_records = wanted.log_start_offset < start && start <= wanted.offset;
     let is_needed = has_deleted_records && (0..wanted.current_leader_epoch).contains(&wanted.last_fetched_epoch);
-    is_needed.then(|| may_take_long(|| log.last_deleted_epoch(start)))?
+    is_needed.then(|| may_take_long(|| log.folder.last_deleted_epoch(start)))?
 }

@@ -67,7 +67,7 @@ impl Partition {
         // A truncation flushes its segment under the partition's lock. After this flush, little is left for that.
         if let Step::Cut(_) = step
             && let log = self.log()
-            && !(log.is_end_unproven() || log.needs_repair())
+            && !(log.integrity.is_end_unproven() || log.integrity.needs_repair())
         {
             log.flush(log.high_watermark(), now)?;
         }
@@ -113,7 +113,7 @@ impl Partition {
         if let Some(flush) = next.flush {
             let log = self.log();
             // The flush of a whole copy must not look like a stalled disk.
-            let _access = matches!(flush, DueFlush::Messages).then(|| log.begin_access(Access::Flush));
+            let _access = matches!(flush, DueFlush::Messages).then(|| log.dir.begin_access(Access::Flush));
             log.flush(log.end_offset(), now)?;
             if let DueFlush::CaughtUp(epoch) = flush {
                 self.notify(&self.state(), Event::CopyFlushed(epoch));
@@ -129,7 +129,7 @@ impl Partition {
             return matches!(step, Step::LookUp);
         };
         self.state.try_read().is_some_and(|state| {
-            let (log, last_epoch) = (&state.log, state.log.latest_epoch());
+            let (log, last_epoch) = (&state.log, state.log.epochs.latest());
             let may_be_cut = log.high_watermark() < log.end_offset() && self.machine().has_unchecked_end(last_epoch);
             !may_be_cut && fetched.log_start <= log.log_start() && log.is_quick_to_continue(&fetched.records)
         })
@@ -161,13 +161,13 @@ impl Step {
             Step::ConfirmDeleted { start, last_deleted } => Response::Deleted {
                 start,
                 theirs: last_deleted,
-                own: log.epoch_at(start.saturating_sub(1)),
+                own: log.epochs.at(start.saturating_sub(1)),
             },
             Step::CopyAgain => Response::Serves,
             Step::Compare(theirs) => Response::Question {
                 theirs,
                 common: log.epoch_end_offset(theirs.last_epoch),
-                committed_epoch: log.epoch_at(log.high_watermark() - 1),
+                committed_epoch: log.epochs.at(log.high_watermark() - 1),
             },
             Step::Tiered => Response::Tiered,
             Step::Adjust { range, skips_tier } => Response::OutOfRange {
@@ -196,8 +196,8 @@ impl Inspection {
             },
             // This replica's own list of epochs may be damaged instead.
             do_epochs_go_back: has_records
-                && go_back(log.epoch_at(last))
-                && go_back(log.header_at(last).map(|header| header.leader_epoch)),
+                && go_back(log.epochs.at(last))
+                && go_back(log.segments().header_at(last).map(|header| header.leader_epoch)),
             is_blank,
             now,
         }

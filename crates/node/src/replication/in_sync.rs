@@ -105,7 +105,7 @@ impl Partition {
             let is_too_new = || leader.is_too_new(fetch.id, state.isr_settings(), self.brokers.now());
             let may_join = !leader.is_in_sync(fetch.id) && !has_deleted_records() && !is_too_new();
             // If this log is damaged, the follower is not to blame.
-            let may_be_stuck = is_repeated && !state.log.is_damaged();
+            let may_be_stuck = is_repeated && !state.log.integrity.is_damaged();
             let isr_wanted = (is_first && leader.expel(fetch, high_watermark))
                 || (may_be_stuck && state.expel_stuck(leader, fetch))
                 || (may_join && leader.expand(fetch.id, high_watermark, &self.brokers.active()));
@@ -305,7 +305,7 @@ impl PartitionState {
     /// follower counts as caught up for as long as its session goes on.
     pub(super) fn try_idle(&self, request: &ReadRequest, answer: &PartitionData, session: &SessionActivity) -> bool {
         let offset = request.wanted.offset;
-        if offset < request.upto.offset_in(&self.log) || self.log.doubtful_from().is_some() {
+        if offset < request.upto.offset_in(&self.log) || self.log.integrity.doubtful_from().is_some() {
             return false;
         }
         let Some(follower) = request.follower else { return true };

@@ -38,10 +38,11 @@ impl ReplicaManager {
 impl Partition {
     /// `None` if the replica is healthy.
     fn describe_integrity(&self, log: &Log) -> Option<UnhealthyReplica> {
-        let health = log.health();
+        let health = log.integrity.health();
         let end = log.end_offset();
-        let damaged = log.damaged_ranges();
-        let lacks = log.doubtful_from().is_some() || self.brokers.placements.lacks(&(self.topic_id, self.index));
+        let damaged = log.integrity.damaged_ranges();
+        let lacks =
+            log.integrity.doubtful_from().is_some() || self.brokers.placements.lacks(&(self.topic_id, self.index));
         let machine = self.machine();
         let (is_leader, repair) = (machine.has_led_last(), machine.repair());
         let (is_stuck, remaining_offsets) = (repair.is_overdue(), repair.remaining_offsets());
@@ -50,11 +51,13 @@ impl Partition {
             .or(repair.awaited().filter(|_| is_leader && is_stuck));
         let committed = machine.leaders_high_watermark();
         drop(machine);
-        if health == Health::Whole && !log.needs_repair() && !lacks && awaited.is_none() {
+        if health == Health::Whole && !log.integrity.needs_repair() && !lacks && awaited.is_none() {
             return None;
         }
         let committed = committed.max(log.high_watermark());
-        let to_copy = committed.saturating_sub(log.doubtful_from().unwrap_or(end)).max(0);
+        let to_copy = committed
+            .saturating_sub(log.integrity.doubtful_from().unwrap_or(end))
+            .max(0);
         let to_repair = match remaining_offsets {
             0 if is_stuck => -1,
             0 => damaged.iter().map(|range| range.end - range.start).sum(),
@@ -74,7 +77,7 @@ impl Partition {
                 _ => "short".into(),
             },
             damaged: damaged.collect(),
-            offsets_to_copy: if log.needs_repair() {
+            offsets_to_copy: if log.integrity.needs_repair() {
                 to_repair
             } else if lacks && !is_leader {
                 to_copy

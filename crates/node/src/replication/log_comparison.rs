@@ -11,8 +11,8 @@ impl Partition {
     /// Describes the log for the controller while there is no leader. `None` if it lacks more than an unflushed end.
     pub(crate) fn offer_log(&self, leader_epoch: LeaderEpoch) -> Option<alter_partition_request::PartitionData> {
         let log = self.log();
-        let has_doubtful_records = log.doubtful_from().is_some() && log.lost_end().is_none();
-        if has_doubtful_records || log.missing_until().is_some() || log.needs_replay() {
+        let has_doubtful_records = log.integrity.doubtful_from().is_some() && log.lost_end().is_none();
+        if has_doubtful_records || log.integrity.missing_until().is_some() || log.integrity.needs_replay() {
             return None;
         }
         self.notify(&self.state(), Event::LogOffered(leader_epoch));
@@ -84,7 +84,7 @@ impl PartitionState {
             may_return: leader.follower_ids().filter(may_return).collect(),
             is_alone: leader.is_alone(),
             min_insync_replicas: settings.min_insync_replicas,
-            is_doubtful: self.log.doubtful_from().is_some(),
+            is_doubtful: self.log.integrity.doubtful_from().is_some(),
             can_step_aside: brokers.can_report_log_dirs(),
         })
     }

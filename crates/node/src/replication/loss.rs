@@ -30,8 +30,8 @@ impl Partition {
         let machine = self.machine();
         let (for_end, for_damage) = (machine.awaited_follower(), machine.repair().awaited());
         drop(machine);
-        let lost_end = for_end.map(|_| log.end_as_leader()..log.missing_until().unwrap_or(Offset::MAX));
-        let damaged = log.damaged_ranges();
+        let lost_end = for_end.map(|_| log.end_as_leader()..log.integrity.missing_until().unwrap_or(Offset::MAX));
+        let damaged = log.integrity.damaged_ranges();
         let ranges = damaged
             .iter()
             .take(MAX_LOOKUPS)
@@ -63,7 +63,7 @@ impl Partition {
                 self.notify(state, Event::EndGivenUp);
             }
         });
-        damaged.retain(|range| log.damage_in(range.clone()).is_some());
+        damaged.retain(|range| log.integrity.damage_in(range.clone()).is_some());
         self.notify(&self.state(), Event::DamageGivenUp(damaged));
         Ok(())
     }

@@ -213,8 +213,8 @@ impl Partition {
             known,
             broker_epochs: &self.brokers.registered(),
             lacks_records,
-            is_end_unproven: state.log.is_end_unproven(),
-            is_doubtful: state.log.doubtful_from().is_some(),
+            is_end_unproven: state.log.integrity.is_end_unproven(),
+            is_doubtful: state.log.integrity.doubtful_from().is_some(),
             can_step_aside: self.brokers.can_report_log_dirs(),
             max_lag_ms: self.brokers.max_lag_ms(),
             now: self.brokers.now(),
@@ -446,7 +446,7 @@ impl Partition {
             (state.log.clone(), state.role.leader_epoch)
         };
         let end = log.end_offset();
-        let _access = log.begin_access(Access::Flush);
+        let _access = log.dir.begin_access(Access::Flush);
         log.flush(end, now)?;
         self.commit_flushed(epoch, end);
         Ok(())
@@ -535,7 +535,7 @@ impl Partition {
         // The record may be among missing ones.
         if let Some(damaged) = found
             .as_ref()
-            .and_then(|found| log.damage_in(found.offset - 1..found.offset))
+            .and_then(|found| log.integrity.damage_in(found.offset - 1..found.offset))
         {
             return Err(self.read_failed(ReadError::Corrupt, damaged.start));
         }
@@ -646,7 +646,7 @@ impl Position {
         Position {
             offset,
             timestamp: NO_TIMESTAMP,
-            leader_epoch: log.epoch_at(offset),
+            leader_epoch: log.epochs.at(offset),
         }
     }
 }

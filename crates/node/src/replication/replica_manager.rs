@@ -130,7 +130,7 @@ impl ReplicaManager {
             .dirs
             .all()
             .into_iter()
-            .filter(|hosted| hosted.log.doubtful_from().is_some());
+            .filter(|hosted| hosted.log.integrity.doubtful_from().is_some());
         let doubtful = doubtful.map(|hosted| (hosted.log.topic_id(), hosted.log.partition()));
         let new: Vec<_> = doubtful
             .filter(|replica| !self.brokers.placements.lacks(replica))
@@ -171,7 +171,7 @@ impl ReplicaManager {
         let own = hosted.map(|hosted| OwnLog {
             is_ahead: partition.is_some_and(|partition| partition.machine().is_ahead_of(known.leader)),
             directory: target.or(hosted.dir.id()),
-            is_doubtful: hosted.log.doubtful_from().is_some(),
+            is_doubtful: hosted.log.integrity.doubtful_from().is_some(),
             is_empty: hosted.log.size() == 0,
         });
         let placements = &self.brokers.placements;

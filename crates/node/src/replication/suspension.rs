@@ -52,7 +52,7 @@ impl Partition {
         // Under a chosen schedule, the append might never get its turn.
         let is_locked = || !cfg!(schedules) && !self.is_suspended() && self.state.is_locked();
         if is_locked()
-            && let Some(activity) = self.log().disk_activity()
+            && let Some(activity) = self.log().dir.activity()
         {
             let progress = activity.progress();
             while is_locked() && activity.progress() == progress {
@@ -91,7 +91,7 @@ impl Partition {
     pub(crate) fn must_wait_for_disk(&self) -> bool {
         are_threads_scarce()
             && !self.is_suspended()
-            && self.log().disk_activity().is_some_and(|disk| disk.pending().is_some())
+            && self.log().dir.activity().is_some_and(|disk| disk.pending().is_some())
     }
 
     pub(crate) async fn wait_for_disk(&self) {

@@ -169,7 +169,7 @@ impl Tier {
             local_start: log.local_start(),
             copy_lag: log.copy_lag(),
             total_percent: percent(
-                usage.remote_bytes + log.size_from(log.copied_end()),
+                usage.remote_bytes + log.segments().size_from(log.offsets.copied_end()),
                 settings.retention_bytes,
             ),
             local_percent: percent(log.size(), settings.local_retention_bytes),

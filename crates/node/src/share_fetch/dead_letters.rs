@@ -88,7 +88,7 @@ async fn send(
         let source = source.ok_or_else(|| all_fail("the topic was deleted".into()))?;
         let (count, written) = match image.topic(&target.name) {
             Some(topic) => {
-                let is_tiered = |first: &&DeadLetter| partition.replica.log().is_only_in_tier(first.offset);
+                let is_tiered = |first: &&DeadLetter| partition.replica.log().offsets.is_only_in_tier(first.offset);
                 let remote = match letters.first().filter(is_tiered).filter(|_| target.copies_records) {
                     Some(first) => partition.replica.remote_batches(first.offset).await,
                     None => None,

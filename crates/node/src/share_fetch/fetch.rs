@@ -196,7 +196,7 @@ fn acquire(lease: &Lease, limits: &FetchLimits<'_>, is_first: bool) -> Result<At
     let upto = limits.upto().offset_in(&log);
     let failed = |error| lease.replica.read_failed(error, wanted.start);
     let mut from = wanted.start;
-    if log.is_only_in_tier(from) {
+    if log.offsets.is_only_in_tier(from) {
         from = log.local_start();
         if let Some(attempt) = acquire_remote(lease, &log, &wanted, limits, is_first)? {
             return Ok(attempt);

@@ -56,7 +56,7 @@ impl RemoteLogManager {
             Tiering::Off => retention.expire_all(listed, now),
             Tiering::Copying | Tiering::ReadOnly => retention.expire(listed, state, remote, *local_bytes, now),
         };
-        log.tiering_due_at(expiry.next);
+        log.dir.tiering_due_at(expiry.next);
         if settings.tiering == Tiering::Off && expiry.next != NEVER {
             self.retries.lock().insert(key);
         }

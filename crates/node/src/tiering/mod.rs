@@ -216,7 +216,7 @@ impl RemoteLogManager {
             log_start: log.log_start(),
             local_start: log.local_start(),
             end: log.end_offset(),
-            epochs: log.leader_epochs(),
+            epochs: log.epochs.entries(),
         };
         let listed = self.topic.segments((partition.topic_id, partition.index));
         let mut remote = Arc::new(RemoteLog::new(&listed, &state));

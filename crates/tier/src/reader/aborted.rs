@@ -88,7 +88,7 @@ impl Reader {
             return Err(missing(&log, next).into());
         }
         let local = spawn_blocking(move || {
-            let local = log.aborted_transactions(next, offsets.end);
+            let local = log.segments().aborted_transactions(next, offsets.end);
             // Retention may have removed segments that were copied meanwhile.
             (log.local_start() <= next).then_some(local)
         });

@@ -5,9 +5,8 @@
 
 use crate::log::append::Appended;
 use crate::log::dirs::space::SpaceUse;
-use crate::log::replica::{Log, Writer, half_done};
+use crate::log::replica::{Log, half_done};
 use ottla_records::batch::batches;
-use ottla_records::header::BatchHeader;
 use ottla_records::restored::FIRST_RESTORED_PRODUCER_ID;
 use ottla_records::validate::Rejection;
 use ottla_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
@@ -32,7 +31,7 @@ impl Log {
             let message = "Only a topic that is being mirrored or restored takes records with their own offsets.";
             return Err(Rejection::new(ErrorCode::PolicyViolation, message));
         }
-        self.check_room(SpaceUse::NewRecords)?;
+        self.dir.check_room(SpaceUse::NewRecords)?;
         let offsets = offsets.unwrap_or(self.end_offset()..self.end_offset());
         if self.log_start() == self.end_offset() && offsets.start > self.end_offset() {
             self.guarded(self.start_over(writer, offsets.start, now).map_err(half_done))?;
@@ -42,10 +41,11 @@ impl Log {
             let offset = batch.header.base_offset;
             let end = self.end_offset();
             if offset == end {
-                self.check_outcome(writer, &batch.header)?;
+                writer.producers.check_outcome(&batch.header)?;
                 batch.header.leader_epoch = leader_epoch;
                 self.append_replicated(writer, &batch, &settings, now)?;
             } else if self
+                .segments()
                 .header_at(offset)
                 .is_none_or(|own| (own.base_offset, own.crc) != (offset, batch.header.crc))
             {
@@ -64,20 +64,8 @@ impl Log {
             duplicate,
             is_numbered: false,
             allows_pipelining: false,
-            flush_due: self.is_flush_due(offsets.end - 1, &settings),
+            flush_due: self.offsets.unflushed_up_to(offsets.end - 1) >= settings.flush_messages,
         })
-    }
-
-    /// An emptied marker counts as a commit, which would expose the records of an aborted transaction.
-    fn check_outcome(&self, writer: &Writer, header: &BatchHeader) -> Result<(), Rejection> {
-        let known = writer.producers.get(header.producer_id);
-        match known.and_then(|known| known.txn_first_offset) {
-            Some(first) if header.is_control() && header.count == 0 => Err(Rejection::new(
-                ErrorCode::InvalidRecord,
-                format!("Compaction has removed the outcome of the transaction that began at offset {first}."),
-            )),
-            _ => Ok(()),
-        }
     }
 
     /// Returns the offsets of the batches, if there are any.

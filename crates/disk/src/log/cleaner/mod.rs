@@ -24,7 +24,9 @@ use crate::log::cleaner::keep::{LastBatch, Round};
 use crate::log::cleaner::offset_map::OffsetMap;
 use crate::log::cleaner::transactions::Transactions;
 use crate::log::dirs::space::SpaceUse;
-use crate::log::replica::{Log, segment_of};
+use crate::log::producers::{Producer, Producers};
+use crate::log::replica::Log;
+use crate::log::segments::segment_of;
 use crate::log::settings::LogSettings;
 use crate::storage::cleaned::CleanedSegment;
 use crate::storage::positioned::will_read_sequentially;
@@ -112,7 +114,7 @@ impl Log {
             now,
             report: CleanReport::default(),
         };
-        let first_segment = || self.segments().first().map(|first| first.base_offset);
+        let first_segment = || self.segments().base_offset();
         let began_at = first_segment();
         let done = work.clean(dirt);
         // An I/O error means nothing if the log was truncated, moved, closed or shortened by retention, because its
@@ -153,7 +155,7 @@ impl Work<'_> {
         let end = map.latest() + 1;
         // The latest records must be on disk before older ones of the same keys are removed. Otherwise a power failure
         // could destroy both. The same holds for the markers of their transactions, which may be anywhere behind them.
-        let has_markers = self.log.saw_transactions();
+        let has_markers = self.log.writer().producers.saw_transactions();
         let needed = if has_markers { self.log.end_offset() } else { end };
         self.log.flush_and_checkpoint(needed, self.now)?;
         self.report.first_dirty = dirt.first_dirty;
@@ -165,8 +167,8 @@ impl Work<'_> {
         let max_index = self.settings.index_bytes;
         let counts = groups(&sizes, max_log.into(), max_index.into(), dirt.first_uncleanable);
         // Producers can write during the round, but only after the part that is being compacted.
-        let producers = self.log.last_of_producers();
-        let advances = self.log.advances();
+        let producers = last_batches(&self.log.writer().producers, self.log.high_watermark());
+        let advances = self.log.dir.advances();
         let delay_ms = self.settings.delete_retention_ms;
         let now = self.now;
         let round = Round {
@@ -188,11 +190,20 @@ impl Work<'_> {
             self.clean_group(group, &round, &mut transactions)?;
             rest = others;
         }
-        self.log.cleaned_up_to(end, dirt.cuts);
+        self.note_end(end);
         // Reports the remaining bytes, so that many small logs cannot bypass the rate limit. The round is complete, so
         // the answer does not matter.
         self.throttle.moved(std::mem::take(&mut self.unthrottled));
         Ok(())
+    }
+
+    /// Stores the end offset of the finished round, unless the log was truncated meanwhile.
+    fn note_end(&self, end: Offset) {
+        let _writer = self.log.writer();
+        if self.log.cleaning.cuts() == self.cuts {
+            self.log.cleaning.set_cleaned_to(Some(end));
+            self.log.dir.note_change();
+        }
     }
 
     /// Maps each key to its latest offset, beginning at the first dirty offset. Stops when the map is full. Also returns the aborted
@@ -208,6 +219,7 @@ impl Work<'_> {
         let mut transactions = Transactions::default();
         transactions.expect(
             self.log
+                .segments()
                 .aborted_transactions(dirt.first_dirty, dirt.first_uncleanable)?,
         );
         transactions.expect(aborted);
@@ -251,7 +263,7 @@ impl Work<'_> {
         let mut cleaned = CleanedSegment::create(&self.log.folder, first.base_offset, interval, room)?;
         let written = self.write_group(group, round, transactions, &mut cleaned);
         let modified = last.file().and_then(|file| file.metadata()?.modified());
-        let finished = written.and_then(|()| Ok(cleaned.finish(modified?, &self.log.place.pool)?));
+        let finished = written.and_then(|()| Ok(cleaned.finish(modified?, &self.log.folder.pool)?));
         if let Err(error) = finished {
             // Files that cannot be removed now are removed at the next start.
             let _ = cleaned.discard();
@@ -277,15 +289,15 @@ impl Work<'_> {
         for segment in group {
             let next = all.iter().find(|next| next.base_offset > segment.base_offset);
             let until = next.map_or(round.high_watermark, |next| next.base_offset);
-            transactions.expect(self.log.aborted_transactions(segment.base_offset, until)?);
+            transactions.expect(self.log.segments().aborted_transactions(segment.base_offset, until)?);
             self.each_batch(segment, 0, |work, batch| {
                 let before = cleaned.size();
                 if batch.header.delete_horizon().is_some_and(round.has_passed) {
-                    work.log.note_purged(batch.header.next_offset());
+                    work.log.cleaning.note_purged(batch.header.next_offset());
                 }
                 write_batch(batch, round, horizon, transactions, cleaned)?;
-                work.log.count_written(cleaned.size() - before);
-                if cleaned.size() > before && !work.log.has_room(SpaceUse::Copy) {
+                work.log.dir.count_written(cleaned.size() - before);
+                if cleaned.size() > before && !work.log.dir.has_room(SpaceUse::Copy) {
                     return Err(io::Error::from(io::ErrorKind::StorageFull).into());
                 }
                 work.pay(cleaned.size() - before)?;
@@ -367,7 +379,10 @@ impl Work<'_> {
         let keeps_more = !now.batches.compacted
             || now.min_compaction_lag_ms > self.settings.min_compaction_lag_ms
             || now.delete_retention_ms > self.settings.delete_retention_ms;
-        keeps_more || self.log.usable().is_err() || self.log.needs_repair() || !self.log.cleaning.is_current(self.cuts)
+        keeps_more
+            || self.log.usable().is_err()
+            || self.log.integrity.needs_repair()
+            || !self.log.cleaning.is_current(self.cuts)
     }
 }
 
@@ -451,22 +466,18 @@ fn write_batch(
     Ok(())
 }
 
-impl Log {
-    /// The last committed batch of each remembered producer. Compaction keeps it, so that the producer state can be rebuilt from
-    /// the log, also after a truncation.
-    fn last_of_producers(&self) -> HashMap<ProducerId, LastBatch> {
-        let writer = self.writer();
-        let last = |(id, producer): (ProducerId, &crate::log::producers::Producer)| {
-            let committed = producer
-                .batches
-                .iter()
-                .rfind(|batch| batch.last_offset < self.high_watermark());
-            let last = LastBatch {
-                data_offset: committed.map(|batch| batch.last_offset),
-                epoch: producer.epoch,
-            };
-            (id, last)
-        };
-        writer.producers.iter().map(last).collect()
-    }
+/// The last committed batch of each remembered producer. Compaction keeps it, so that the producer state can be rebuilt from
+/// the log, also after a truncation.
+fn last_batches(producers: &Producers, high_watermark: Offset) -> HashMap<ProducerId, LastBatch> {
+    let last = |producer: &Producer| {
+        let committed = producer
+            .batches
+            .iter()
+            .rfind(|batch| batch.last_offset < high_watermark);
+        LastBatch {
+            data_offset: committed.map(|batch| batch.last_offset),
+            epoch: producer.epoch,
+        }
+    };
+    producers.iter().map(|(id, producer)| (id, last(producer))).collect()
 }

@@ -1,5 +1,6 @@
 //! Selects the dirtiest log of the broker for the next round of compaction.
 
+use crate::log::advances::advanced_ms;
 use crate::log::cleaner::choice::{DirtyRange, LogFacts, SegmentFacts};
 use crate::log::cleaner::{CleanError, CleanReport, CleanerLimits, CleanerThrottle};
 use crate::log::dirs::LogDirs;
@@ -96,9 +97,8 @@ impl LogDirs {
     pub fn grab_dirtiest(&self, among: &Cleanable, now: Timestamp) -> Option<Dirty> {
         // Lost markers are written again from the outcomes in `__transaction_state`. Compaction would remove those, and
         // another power failure would then leave the transactions open for good.
-        let are_outcomes_needed = LazyCell::new(|| self.all().iter().any(|hosted| hosted.log.holds_transactions()));
-        let must_wait =
-            |log: &Log| log.holds_transactions() || (&**log.topic() == TRANSACTION_STATE && *are_outcomes_needed);
+        let are_outcomes_needed = LazyCell::new(|| self.all().iter().any(|hosted| hosted.log.held.any()));
+        let must_wait = |log: &Log| log.held.any() || (&**log.topic() == TRANSACTION_STATE && *are_outcomes_needed);
         let mut dirtiest: Option<Dirty> = None;
         for (log, end) in &among.0 {
             let log = log.upgrade().filter(|log| !must_wait(log));
@@ -117,10 +117,15 @@ impl LogDirs {
 }
 
 impl Log {
-    /// Reserves the log for a round below `end`, however clean it is. `None` if it cannot be compacted now.
+    /// Reserves the log and chooses its dirty range below `end`, however small that is. Unlike after a plain `reserve`,
+    /// dropping the result releases the log. `None` if it cannot be compacted now.
     pub fn grab(self: &Arc<Self>, end: Offset, now: Timestamp) -> Option<Dirty> {
         let settings = self.settings();
-        if !settings.batches.compacted || self.usable().is_err() || self.needs_repair() || !self.cleaning.grab(now) {
+        if !settings.batches.compacted
+            || self.usable().is_err()
+            || self.integrity.needs_repair()
+            || !self.cleaning.reserve_for_compaction(now)
+        {
             return None;
         }
         let mut dirty = Dirty {
@@ -180,10 +185,10 @@ impl Log {
         let stable = self.last_stable_offset();
         let segments = self.segments();
         let (start, end) = (self.local_start(), self.end_offset());
-        let cleaned_to = self.cleaned_to().filter(|cleaned_to| *cleaned_to <= end);
+        let cleaned_to = self.cleaning.cleaned_to().filter(|cleaned_to| *cleaned_to <= end);
         let sealed = segments.len().saturating_sub(1);
         let dirty_from = cleaned_to.unwrap_or(start).max(start);
-        let advances = self.advances();
+        let advances = self.dir.advances();
         let backdate = |time| advances.backdate(time);
         let mut facts = Vec::with_capacity(segments.len());
         for (index, segment) in segments.iter().enumerate() {
@@ -197,7 +202,7 @@ impl Log {
                 bytes: segment.size(),
                 first_timestamp: first.then(|| segment.first_timestamp().map(backdate)).flatten(),
                 largest_timestamp: if largest {
-                    Some(latest_time(segment)?.saturating_sub(self.advanced_ms(segment)))
+                    Some(latest_time(segment)?.saturating_sub(advanced_ms(&advances, segment)))
                 } else {
                     None
                 },

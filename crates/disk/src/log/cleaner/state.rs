@@ -12,11 +12,10 @@ const NEVER: Offset = -1;
 pub struct CleanerState {
     /// End offset of the last round, or -1.
     cleaned_to: AtomicI64,
-    /// See `Log::purged_below`.
     purged_below: AtomicI64,
     /// No cleaner selects this log before this time.
     rests_until: AtomicI64,
-    /// Whether a cleaner has reserved the log.
+    /// Whether a cleaner or a repair has reserved the log.
     busy: AtomicBool,
     /// Whether retention waits for the end of the current round.
     owes_retention: AtomicBool,
@@ -43,6 +42,42 @@ impl Default for CleanerState {
 }
 
 impl CleanerState {
+    /// Tombstones and markers may have been removed below this offset, here or on the replica that was copied. This is not
+    /// stored, so a start assumes it of all records of a compacted log.
+    pub fn purged_below(&self) -> Offset {
+        self.purged_below.load(Ordering::Acquire)
+    }
+
+    /// Whether its last round of compaction has failed, and the cleaner does not try again yet.
+    pub fn is_uncleanable(&self, now: Timestamp) -> bool {
+        now < self.rests_until.load(Ordering::Acquire)
+    }
+
+    /// Call this before readers can see the gap.
+    pub(crate) fn note_purged(&self, below: Offset) {
+        self.purged_below.fetch_max(below, Ordering::AcqRel);
+    }
+
+    /// End offset of the last round of compaction; `None` if there was none.
+    pub(crate) fn cleaned_to(&self) -> Option<Offset> {
+        Some(self.cleaned_to.load(Ordering::Acquire)).filter(|offset| *offset != NEVER)
+    }
+
+    pub(crate) fn is_compacted_beyond(&self, offset: Offset) -> bool {
+        self.cleaned_to().is_some_and(|cleaned_to| offset < cleaned_to)
+    }
+
+    pub(crate) fn set_cleaned_to(&self, offset: Option<Offset>) {
+        self.cleaned_to
+            .store(offset.unwrap_or(NEVER).max(NEVER), Ordering::Release);
+    }
+
+    /// Call this if a copy is given up that `Log::copy_begins` has announced.
+    pub(crate) fn copy_ended(&self) {
+        let less = |copies: usize| copies.checked_sub(1);
+        let _ = self.copies.fetch_update(Ordering::AcqRel, Ordering::Acquire, less);
+    }
+
     pub(crate) fn cuts(&self) -> u64 {
         self.cuts.load(Ordering::Acquire)
     }
@@ -60,16 +95,15 @@ impl CleanerState {
         self.rest_until(Timestamp::MIN);
     }
 
-    /// Reserves the log for one cleaner, until `release`. Returns `false` if another cleaner has it or if it must not be
-    /// compacted now.
-    pub(crate) fn grab(&self, now: Timestamp) -> bool {
-        let may_begin = now >= self.rests_until.load(Ordering::Acquire) && self.copies.load(Ordering::Acquire) == 0;
-        may_begin && self.reserve()
-    }
-
-    /// Like `grab`, for a repair.
+    /// Reserves the log until `release`, so that nothing else rewrites its segments. Returns `false` if it is reserved
+    /// already. A repair calls this directly, because it must not wait for a rest to end, or for a move.
     pub(crate) fn reserve(&self) -> bool {
         !self.busy.swap(true, Ordering::AcqRel)
+    }
+
+    /// Like `reserve`, but also returns `false` while the log rests after a failed round, or is being copied.
+    pub(crate) fn reserve_for_compaction(&self, now: Timestamp) -> bool {
+        !self.is_uncleanable(now) && self.copies.load(Ordering::Acquire) == 0 && self.reserve()
     }
 
     /// Returns whether a cleaner is at work, and will apply retention afterwards. A deleted segment would void its round, and a log
@@ -98,58 +132,29 @@ impl CleanerState {
 }
 
 impl Log {
-    /// Tombstones and markers may have been removed below this offset, here or on the replica that was copied. This is not
-    /// stored, so a start assumes it of all records of a compacted log.
-    pub fn purged_below(&self) -> Offset {
-        self.cleaning.purged_below.load(Ordering::Acquire)
-    }
-
-    /// Whether its last round of compaction has failed, and the cleaner does not try again yet.
-    pub fn is_uncleanable(&self, now: Timestamp) -> bool {
-        now < self.cleaning.rests_until.load(Ordering::Acquire)
-    }
-
-    /// Call this before readers can see the gap.
-    pub(crate) fn note_purged(&self, below: Offset) {
-        self.cleaning.purged_below.fetch_max(below, Ordering::AcqRel);
-    }
-
-    /// Call this before a copy of the log begins in another log dir, and `copy_ended` if that copy is given up.
+    /// Call this before a copy of the log begins in another log dir.
     pub(crate) fn copy_begins(&self) {
         // Waits for a compacted segment that is just replacing the old ones.
         let _writer = self.writer();
         self.cleaning.copies.fetch_add(1, Ordering::AcqRel);
     }
+}
 
-    pub(crate) fn copy_ended(&self) {
-        let less = |copies: usize| copies.checked_sub(1);
-        let _ = self
-            .cleaning
-            .copies
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, less);
-    }
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-    /// End offset of the last round of compaction; `None` if there was none.
-    pub(crate) fn cleaned_to(&self) -> Option<Offset> {
-        Some(self.cleaning.cleaned_to.load(Ordering::Acquire)).filter(|offset| *offset != NEVER)
-    }
-
-    pub(crate) fn is_compacted_beyond(&self, offset: Offset) -> bool {
-        self.cleaned_to().is_some_and(|cleaned_to| offset < cleaned_to)
-    }
-
-    pub(crate) fn set_cleaned_to(&self, offset: Option<Offset>) {
-        self.cleaning
-            .cleaned_to
-            .store(offset.unwrap_or(NEVER).max(NEVER), Ordering::Release);
-        self.note_change();
-    }
-
-    /// Stores the end offset of a finished round, unless the log was truncated meanwhile.
-    pub(crate) fn cleaned_up_to(&self, offset: Offset, cuts: u64) {
-        let _writer = self.writer();
-        if self.cleaning.cuts() == cuts {
-            self.set_cleaned_to(Some(offset));
-        }
+    #[test]
+    fn a_log_that_rests_can_be_reserved_only_for_a_repair_until_it_is_truncated() {
+        let state = CleanerState::default();
+        state.set_cleaned_to(Some(9));
+        state.rest_until(100);
+        assert!(!state.reserve_for_compaction(99));
+        assert_eq!([state.reserve(), state.reserve()], [true, false]);
+        state.release();
+        let cuts = state.cuts();
+        state.cut_to(5);
+        assert!(state.reserve_for_compaction(99) && !state.is_current(cuts));
+        assert_eq!(state.cleaned_to(), Some(5));
     }
 }

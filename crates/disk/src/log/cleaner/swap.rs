@@ -3,7 +3,7 @@
 //! A crash in between leaves either all old segments or the complete `.swap` files. The next start finishes the
 //! replacement.
 
-use crate::log::integrity::manifest::ListedSegment;
+use crate::log::integrity::manifest::Manifest;
 use crate::log::replica::{Log, Writer};
 use crate::storage::cleaned::CleanedSegment;
 use crate::storage::replace;
@@ -28,11 +28,19 @@ impl Log {
         let folder = {
             let _flushing = self.flushing.lock();
             let mut writer = self.writer();
-            let place = self.place_of(old).filter(|_| self.cleaning.is_current(cuts));
-            let Some(place) = place.filter(|_| self.usable().is_ok() && !self.needs_repair()) else {
+            let segments = self.segments();
+            let place = segments.place_of(old).filter(|_| self.cleaning.is_current(cuts));
+            let Some(place) = place.filter(|_| self.usable().is_ok() && !self.integrity.needs_repair()) else {
                 return self.guarded(cleaned.discard()).map(|()| false);
             };
-            let folder = match self.prepare_swap(&place, &cleaned) {
+            // Everything that needs a new file descriptor comes first. If there is none left, the log stays online, so the
+            // swap must not have begun: the next start would finish it, although later rounds have overtaken it.
+            let announce = |manifest: &mut Manifest| manifest.announce_swap(&segments, &place, &cleaned);
+            let prepared = replace::open(&self.path()).and_then(|folder| {
+                self.integrity.update(&self.folder, announce)?;
+                Ok(folder)
+            });
+            let folder = match prepared {
                 Ok(folder) => folder,
                 Err(error) => return self.guarded_unless_full(cleaned.discard().and(Err(error))),
             };
@@ -40,41 +48,6 @@ impl Log {
             folder
         };
         self.guarded(flush_folder(&folder)).map(|()| true)
-    }
-
-    /// Does everything that needs a new file descriptor, and returns the open folder. If there is none left, the log stays
-    /// online, so the swap must not have begun: the next start would finish it, although later rounds have overtaken it.
-    fn prepare_swap(&self, place: &Range<usize>, cleaned: &CleanedSegment) -> io::Result<File> {
-        let folder = replace::open(&self.path())?;
-        let segments = self.segments();
-        let [base, end] = [place.start, place.end].map(|index| segments[index].base_offset);
-        let size = cleaned.size();
-        let txn_checksum = cleaned.txn_checksum();
-        self.update_manifest(|manifest| {
-            // The cleaner has flushed the old segments.
-            manifest.list(&segments, manifest.listed_end().max(end));
-            manifest.swap = Some((
-                base,
-                ListedSegment {
-                    end,
-                    size,
-                    txn_checksum,
-                },
-            ));
-            manifest.has_gaps = true;
-        })?;
-        Ok(folder)
-    }
-
-    /// Indexes of these segments in the list, if they are all still in it.
-    pub(in crate::log) fn place_of(&self, old: &[Arc<Segment>]) -> Option<Range<usize>> {
-        let segments = self.segments();
-        let first = old.first()?;
-        let from = segments.iter().position(|segment| Arc::ptr_eq(segment, first))?;
-        let there = segments.get(from..from + old.len())?;
-        let same = there.iter().zip(old).all(|(one, other)| Arc::ptr_eq(one, other));
-        // The active segment is never compacted.
-        (same && from + old.len() < segments.len()).then_some(from..from + old.len())
     }
 
     /// Puts new segments in place of those at the indexes `place`. It renames `.cleaned` to `.swap`, then the
@@ -89,8 +62,9 @@ impl Log {
     ) -> io::Result<()> {
         // Sets the extent to what the next start will find at least, no matter where a kill interrupts the replacement.
         let segments = self.segments();
-        let outside = segments.iter().enumerate().filter(|(index, _)| !place.contains(index));
-        self.expect_extent(outside.map(|(_, segment)| segment), &cleaned);
+        if let Some(own) = &self.extent {
+            own.expect_swap(self.current_extent(), &segments[place.clone()], &cleaned);
+        }
         // A power failure may keep any subset of renames that were not flushed. So each step is flushed before the next
         // one. Otherwise neither the old segments nor the compacted one might be left. Only writers of this partition
         // wait for these flushes. A start discards all new segments as long as the first one is not announced.
@@ -109,7 +83,7 @@ impl Log {
         flush_folder(folder)?;
         let settled = cleaned
             .into_iter()
-            .map(|new| new.settle(&self.place.pool).map(Arc::new));
+            .map(|new| new.settle(&self.folder.pool).map(Arc::new));
         let mut list = segments.to_vec();
         list.splice(place, settled.collect::<io::Result<Vec<_>>>()?);
         self.set_segments(list);

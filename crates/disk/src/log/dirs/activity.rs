@@ -1,7 +1,6 @@
 //! Counts the disk accesses that clients wait for, so that a broker can tell a stalled disk from a slow or idle one.
 
 use crate::log::dirs::flush_times::FlushTimes;
-use crate::log::replica::Log;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 /// A kind of disk access.
@@ -87,17 +86,5 @@ pub struct PendingAccess<'a>(&'a AtomicUsize);
 impl Drop for PendingAccess<'_> {
     fn drop(&mut self) {
         self.0.fetch_add(1, Relaxed);
-    }
-}
-
-impl Log {
-    /// `Activity::begin` for the dir of this log.
-    pub fn begin_access(&self, access: Access) -> Option<PendingAccess<'_>> {
-        Some(self.disk_activity()?.begin(access))
-    }
-
-    /// `None` for the metadata log.
-    pub fn disk_activity(&self) -> Option<&Activity> {
-        Some(&self.place.kept.as_ref()?.activity)
     }
 }

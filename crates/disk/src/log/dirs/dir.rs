@@ -217,7 +217,7 @@ impl Dir {
         let mut due = self.schedule.take_due(Task::DiskProbe, NEXT_RUN);
         let found = due.find(|log| log.is_replicated.load(Ordering::Relaxed));
         found
-            .inspect(|log| self.schedule.set_due(Task::DiskProbe, log, NEXT_RUN))
+            .inspect(|log| self.schedule.set_due(Task::DiskProbe, &log.dir, NEXT_RUN))
             .is_some()
     }
 

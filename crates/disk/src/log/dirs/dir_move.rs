@@ -74,7 +74,7 @@ impl LogDirs {
                 (log, table.copies.remove(topic, partition))
             };
             if let Some(copy) = given_up {
-                log.log.copy_ended();
+                log.log.cleaning.copy_ended();
                 self.schedule_deletion(&copy, now)?;
             }
             if Arc::ptr_eq(&log.dir, dir) {
@@ -82,7 +82,7 @@ impl LogDirs {
             }
             log.log.copy_begins();
             let copy = self.create_copy(&log.log, dir, now);
-            let copy = copy.inspect_err(|_| log.log.copy_ended())?;
+            let copy = copy.inspect_err(|_| log.log.cleaning.copy_ended())?;
             {
                 let mut table = self.table_mut();
                 // `fail` marks a dir as offline before it collects the copies in it.
@@ -95,7 +95,7 @@ impl LogDirs {
                 }
             }
             // The target has failed, or another request has moved or deleted the log meanwhile.
-            log.log.copy_ended();
+            log.log.cleaning.copy_ended();
             self.schedule_deletion(&copy, now)?;
         }
     }
@@ -105,10 +105,11 @@ impl LogDirs {
         let name = self.unique_name(topic, partition, COPY);
         let place = self.place(dir, name, (topic, partition), log.topic_id());
         // Read before the copy begins, because the cleaner may compact the log after a part was copied.
-        let cleaned_to = log.cleaned_to();
+        let cleaned_to = log.cleaning.cleaned_to();
         let made = Log::create_at(place, log.settings(), log.log_start(), now);
         let made = made.map_err(|error| refuse(ErrorCode::KafkaStorageError, &error.to_string()))?;
-        made.set_cleaned_to(cleaned_to);
+        made.cleaning.set_cleaned_to(cleaned_to);
+        made.dir.note_change();
         Ok(HostedLog {
             log: Arc::new(made),
             dir: dir.clone(),
@@ -169,7 +170,7 @@ impl LogDirs {
             }
             table.copies.remove(copy.log.topic(), copy.log.partition());
         }
-        moving.log.log.copy_ended();
+        moving.log.log.cleaning.copy_ended();
         self.schedule_deletion(copy, now).map(|()| true)
     }
 
@@ -190,9 +191,10 @@ impl LogDirs {
         }
         // DeleteRecords may have removed records that were copied before.
         copy.advance_log_start(log.log_start())?;
-        // Leader epochs are flushed, which is slow, but they seldom change.
-        if !copy.has_epochs_of(log) {
-            copy.inherit_epochs(log)?;
+        // The copy also gets the leader epochs without batches. They are flushed, which is slow, but they seldom change.
+        let epochs = log.epochs.read().clone();
+        if *copy.epochs.read() != epochs {
+            copy.guarded(copy.epochs.change(&copy.folder, true, |own| *own = epochs))?;
         }
         Ok(Copied::CaughtUp)
     }
@@ -220,7 +222,7 @@ impl LogDirs {
             }
             room = room.saturating_sub(copied);
         }
-        if copy.log_start() != log.log_start() || !copy.has_epochs_of(log) {
+        if copy.log_start() != log.log_start() || copy.epochs.entries() != log.epochs.entries() {
             return Ok(false);
         }
         copy.advance_high_watermark(log.high_watermark());
@@ -307,7 +309,7 @@ fn inherit_producers(log: &Log, copy: &Log, now: Timestamp) -> Result<(), Reject
 /// Truncates the copy if the log was truncated meanwhile. That happens on a follower whose leader does not have these
 /// records.
 fn follow_cut(log: &Log, copy: &Log, now: Timestamp) -> Result<(), Rejection> {
-    match log.take_cut() {
+    match log.offsets.take_cut() {
         Offset::MAX => Ok(()),
         cut => {
             // Even if the copy has not come that far, it has taken over how far the log was compacted.
@@ -339,7 +341,7 @@ fn copy_piece(log: &Log, copy: &Log, max_bytes: u32, upto: Offset, now: Timestam
         .bytes()
         .map_err(|error| refuse(ErrorCode::KafkaStorageError, &error.to_string()))?;
     if !bytes.is_empty() {
-        if !copy.has_room(SpaceUse::NewRecords) {
+        if !copy.dir.has_room(SpaceUse::NewRecords) {
             return Err(refuse(
                 ErrorCode::KafkaStorageError,
                 "the disk of the new log dir is full",

@@ -96,13 +96,13 @@ impl LoadReport {
         // notice the missing segments, so the two logs are compared.
         let has_no_gaps = log.was_compacted() || shares_all_gaps(log, rival);
         // If all records were deleted, the only epoch begins at the end.
-        let epoch = log.epoch_at(end - 1).or(log.epoch_at(end));
+        let epoch = log.epochs.at(end - 1).or(log.epochs.at(end));
         Candidate {
             was_used: log.end_offset() > 0,
             has_beginning: log.recovery_point() > 0 || begins_in_time,
             overrules: on_record.is_some_and(|id| dir.id() == Some(id)) && have_diverged(log, rival),
             // A follower that has begun at the end of its leader's log has no epochs. Then only the offsets count.
-            epoch: epoch.filter(|_| rival.latest_epoch().is_some()),
+            epoch: epoch.filter(|_| rival.epochs.latest().is_some()),
             end,
             is_whole: begins_in_time && has_no_gaps && !self.resized.contains(&*log.path()),
         }
@@ -570,7 +570,7 @@ impl LogDirs {
                 report.loaded += 1;
                 report.recovered_bytes += opened.scanned_bytes;
                 report.cut_bytes += opened.cut_bytes;
-                if log.doubtful_from().is_some() && !found.is_future {
+                if log.integrity.doubtful_from().is_some() && !found.is_future {
                     report.doubtful.push((log.topic_id(), log.partition()));
                 }
                 let complete = opened.deleted_below..opened.lost_from.unwrap_or(log.end_offset());
@@ -639,7 +639,7 @@ impl LogDirs {
         };
         // Only the loser may know of a DeleteRecords. With another epoch there, these are not the same records.
         let deleted_below = report.complete_part(&loser.log).start;
-        let has_same_records = winner.log.epoch_at(deleted_below) == loser.log.epoch_at(deleted_below);
+        let has_same_records = winner.log.epochs.at(deleted_below) == loser.log.epochs.at(deleted_below);
         if has_same_records {
             let advanced = winner.log.advance_log_start(deleted_below);
             report
@@ -753,6 +753,7 @@ fn have_diverged(one: &Log, other: &Log) -> bool {
     let last = one.end_offset().min(other.end_offset()) - 1;
     let epoch = |log: &Log| {
         let header = log
+            .segments()
             .header_at(last)
             .filter(|header| (header.base_offset..header.next_offset()).contains(&last));
         header.map(|header| header.leader_epoch)

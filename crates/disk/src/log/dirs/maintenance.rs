@@ -6,7 +6,6 @@ use crate::log::dirs::schedule::{NEVER, NEXT_RUN, Task};
 use crate::log::dirs::{HostedLog, LogDirs};
 use crate::log::integrity::roster::{DirState, RosterEntry};
 use crate::log::replica::Log;
-use crate::log::start;
 use crate::storage::checkpoint::{Offsets, TopicPartition};
 use crate::storage::replace::replace;
 use crate::storage::{checkpoint, meta_properties};
@@ -60,7 +59,7 @@ const LOG_STARTS: Checkpoint = Checkpoint {
 const CLEANER_OFFSETS: Checkpoint = Checkpoint {
     name: checkpoint::CLEANER_OFFSETS,
     task: Task::CleanerOffsets,
-    offset: |hosted| hosted.log.cleaned_to(),
+    offset: |hosted| hosted.log.cleaning.cleaned_to(),
 };
 
 fn key_of(log: &Log) -> TopicPartition {
@@ -90,7 +89,7 @@ impl LogDirs {
             let start = log.log_start();
             let applied = log.apply_retention(now);
             moved.extend((log.log_start() != start).then(|| log.clone()));
-            applied.map(|_| log.next_retention())
+            applied.map(|_| log.retention().next_due())
         });
         moved
     }
@@ -121,7 +120,7 @@ impl LogDirs {
     /// Flushes all logs in which transactions have ended, so that their markers survive a power failure.
     pub fn flush_markers(&self, now: Timestamp) {
         let mut logs = self.all();
-        logs.retain(|hosted| hosted.log.saw_transactions());
+        logs.retain(|hosted| hosted.log.writer().producers.saw_transactions());
         // The order is the same in every run, so that simulations are reproducible.
         logs.sort_by(|one, other| one.log.name.cmp(&other.log.name));
         for hosted in logs {
@@ -190,7 +189,7 @@ impl LogDirs {
     fn keep_log_starts_in(&self, dir: &Arc<Dir>, logs: &[HostedLog]) -> io::Result<()> {
         let here = logs.iter().filter(|hosted| Arc::ptr_eq(&hosted.dir, dir));
         let starts = here.filter_map(|HostedLog { log, .. }| Some((log, log.start_for_checkpoint()?)));
-        let moved = Vec::from_iter(starts.filter(|(log, start)| *start > log.kept_start.load(Ordering::Acquire)));
+        let moved = Vec::from_iter(starts.filter(|(log, start)| *start > log.offsets.kept_start()));
         if moved.is_empty() {
             return Ok(());
         }
@@ -203,7 +202,7 @@ impl LogDirs {
         let are_few = moved.len() * ROSTER_ENTRIES_PER_FOLDER < dir.logs.load(Ordering::Relaxed);
         // A full disk may have no room for a new roster.
         if are_few || self.refresh_roster(dir, true).is_err() {
-            moved.iter().try_for_each(|(log, _)| start::flush(&log.folder))?;
+            moved.iter().try_for_each(|(log, _)| log.folder.flush_start())?;
         }
         self.update_checkpoint(dir, &LOG_STARTS)?;
         // Checkpoints skip the logs of a dir that has failed.
@@ -211,7 +210,7 @@ impl LogDirs {
         for (log, start) in moved {
             // A truncation may have lowered the start meanwhile.
             let _writer = log.writer();
-            log.kept_start.fetch_max(start.min(log.log_start()), Ordering::AcqRel);
+            log.offsets.raise_kept_start(start.min(log.log_start()));
         }
         Ok(())
     }
@@ -236,7 +235,7 @@ impl LogDirs {
         }
         self.each_due(dirs, Task::FileDeletion, due_by, |log| {
             log.guarded(log.delete_expired_files(due_by))?;
-            Ok(log.next_deletion())
+            Ok(log.writer().deletions.next_due())
         })
     }
 
@@ -266,8 +265,8 @@ impl LogDirs {
         let has_files = |dir: &Arc<Dir>| {
             self.take_due(dir, Task::FileDeletion, NEVER)
                 .any(|HostedLog { log, .. }| {
-                    let due = log.next_deletion();
-                    dir.schedule.set_due(Task::FileDeletion, &log, due);
+                    let due = log.writer().deletions.next_due();
+                    dir.schedule.set_due(Task::FileDeletion, &log.dir, due);
                     due != NEVER
                 })
         };
@@ -466,7 +465,10 @@ impl LogDirs {
     ) {
         for hosted in dirs.iter().flat_map(|dir| self.take_due(dir, task, now)) {
             let due = act(&hosted.log).map_err(|rejection| self.check_failure(&hosted, rejection));
-            hosted.dir.schedule.set_due(task, &hosted.log, due.unwrap_or(NEXT_RUN));
+            hosted
+                .dir
+                .schedule
+                .set_due(task, &hosted.log.dir, due.unwrap_or(NEXT_RUN));
         }
     }
 

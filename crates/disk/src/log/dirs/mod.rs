@@ -7,6 +7,7 @@ pub(super) mod activity;
 pub(super) mod dir;
 pub(super) mod dir_move;
 mod flush_times;
+pub(super) mod handle;
 pub(super) mod loader;
 pub(super) mod maintenance;
 pub(super) mod schedule;
@@ -17,9 +18,10 @@ pub(super) mod writeback;
 
 use crate::log::dirs::activity::Access;
 use crate::log::dirs::dir::{DELETE, Dir, DirError, FolderName};
+use crate::log::dirs::handle::CheckpointDir;
 use crate::log::dirs::table::{Broken, Table};
 use crate::log::dirs::writeback::Saturation;
-use crate::log::replica::{CheckpointDir, Log, LogLocation};
+use crate::log::replica::{Log, LogLocation};
 use crate::log::settings::LogSettings;
 use crate::storage::file_pool::FilePool;
 use crate::storage::limits;
@@ -474,7 +476,7 @@ impl LogDirs {
         let (lost, copies) = {
             let mut table = self.table_mut();
             for moving in table.moving().filter(|(_, copy)| Arc::ptr_eq(&copy.dir, dir)) {
-                moving.0.log.copy_ended();
+                moving.0.log.cleaning.copy_ended();
             }
             let lost = table.logs.take_out(dir);
             for log in &lost {

@@ -1,10 +1,11 @@
 //! When each periodic task must next visit each log of a log dir, so that idle logs are not visited.
 //!
-//! A log that changes becomes due for all tasks (`Log::note_change`). A task takes the logs that are due, does its
+//! A log that changes becomes due for all tasks (`DirHandle::note_change`). A task takes the logs that are due, does its
 //! work, and says when each is due again if it does not change. A visit that comes too early does no harm.
 //!
 //! The times of a task are a plain array. That needs less memory than a priority queue, and is searched quickly.
 
+use crate::log::dirs::handle::DirHandle;
 use crate::log::replica::Log;
 use ottla_system::locks::Mutex;
 use ottla_types::Timestamp;
@@ -68,7 +69,7 @@ pub(crate) struct ScheduleRow {
     pub is_blank: AtomicBool,
 }
 
-impl Log {
+impl DirHandle {
     /// Call this after each change that a periodic task may have to act on.
     pub(crate) fn note_change(&self) {
         self.scheduled.is_blank.store(false, Ordering::Relaxed);
@@ -79,10 +80,15 @@ impl Log {
     pub(crate) fn note_new_setting(&self) {
         // Unlike a plain load, this makes the change visible to the task that clears the flag next.
         if !self.scheduled.is_due_for_all.fetch_or(false, Ordering::AcqRel)
-            && let Some(dir) = self.place.dir()
+            && let Some(dir) = self.upgrade()
         {
             dir.schedule.0.lock().make_due(self);
         }
+    }
+
+    pub fn tiering_due_at(&self, at: Timestamp) {
+        self.upgrade()
+            .inspect(|dir| dir.schedule.set_due(Task::Tiering, self, at));
     }
 }
 
@@ -96,13 +102,13 @@ impl Schedule {
             rows.due.iter_mut().for_each(|times| times.push(NEVER));
         }
         rows.logs[index] = Some(log.clone());
-        log.scheduled.index.store(index as u32, Ordering::Relaxed);
-        rows.make_due(log);
+        log.dir.scheduled.index.store(index as u32, Ordering::Relaxed);
+        rows.make_due(&log.dir);
     }
 
     pub fn remove(&self, log: &Log) {
         let mut rows = self.0.lock();
-        if let Some(index) = rows.index_of(log) {
+        if let Some(index) = rows.index_of(&log.dir) {
             rows.logs[index] = None;
             rows.due.iter_mut().for_each(|times| times[index] = NEVER);
             rows.free.push(index);
@@ -120,13 +126,13 @@ impl Schedule {
             let index = next + times[next..].iter().position(|due| *due <= now)?;
             (times[index], next) = (NEVER, index + 1);
             let log = rows.logs[index].clone()?;
-            log.scheduled.is_due_for_all.swap(false, Ordering::AcqRel);
+            log.dir.scheduled.is_due_for_all.swap(false, Ordering::AcqRel);
             Some(log)
         })
     }
 
     /// Makes a log due at this time, unless it is due earlier because it has changed during the visit.
-    pub fn set_due(&self, task: Task, log: &Log, at: Timestamp) {
+    pub fn set_due(&self, task: Task, log: &DirHandle, at: Timestamp) {
         let mut rows = self.0.lock();
         if let Some(index) = rows.index_of(log) {
             let due = &mut rows.due[task as usize][index];
@@ -147,12 +153,12 @@ impl Schedule {
 
 impl Rows {
     /// `None` if the log was not added yet, or was removed.
-    fn index_of(&self, log: &Log) -> Option<usize> {
+    fn index_of(&self, log: &DirHandle) -> Option<usize> {
         let index = log.scheduled.index.load(Ordering::Relaxed) as usize;
-        std::ptr::eq(self.logs.get(index)?.as_deref()?, log).then_some(index)
+        std::ptr::eq(&self.logs.get(index)?.as_ref()?.dir, log).then_some(index)
     }
 
-    fn make_due(&mut self, log: &Log) {
+    fn make_due(&mut self, log: &DirHandle) {
         let Some(index) = self.index_of(log) else { return };
         if log.scheduled.is_blank.load(Ordering::Relaxed) {
             FOR_BLANK_LOGS

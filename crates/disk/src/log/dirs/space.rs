@@ -9,7 +9,7 @@ use crate::storage::limits;
 use ottla_config::reserve::default_reserve;
 use ottla_records::validate::Rejection;
 use ottla_system as system;
-use ottla_types::{ErrorCode, topics};
+use ottla_types::ErrorCode;
 use std::io;
 use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
@@ -93,7 +93,14 @@ impl Space {
         limits::is_shortage(error)
     }
 
-    fn has_room(&self, purpose: SpaceUse) -> bool {
+    pub(super) fn count_written(&self, bytes: u64) {
+        let above = self.free.fetch_sub(bytes as i64, Relaxed) - self.measure_below.load(Relaxed);
+        if (0..bytes as i64).contains(&above) {
+            self.outdated.notify_one();
+        }
+    }
+
+    pub(super) fn has_room(&self, purpose: SpaceUse) -> bool {
         let reserve = self.reserve();
         let floor = match purpose {
             SpaceUse::Repair(bytes) => reserve + reserve / 8 + bytes.min(MAX_BYTES) as i64,
@@ -106,42 +113,17 @@ impl Space {
 }
 
 impl Log {
-    /// Fails with an error that clients retry if the disk is too full. Internal topics may use the whole reserve.
-    pub fn check_room(&self, purpose: SpaceUse) -> Result<(), Rejection> {
-        let is_exempt = || !matches!(purpose, SpaceUse::Truncation) && topics::is_internal(self.topic());
-        if self.has_room(purpose) || is_exempt() {
-            return Ok(());
-        }
-        Err(Rejection::new(ErrorCode::KafkaStorageError, "the disk is full"))
-    }
-
-    pub(crate) fn has_room(&self, purpose: SpaceUse) -> bool {
-        self.space().is_none_or(|space| space.has_room(purpose))
-    }
-
-    pub(crate) fn count_written(&self, bytes: u64) {
-        let Some(space) = self.space() else { return };
-        let above = space.free.fetch_sub(bytes as i64, Relaxed) - space.measure_below.load(Relaxed);
-        if (0..bytes as i64).contains(&above) {
-            space.outdated.notify_one();
-        }
-    }
-
     /// Like `guarded`, for a step that can be repeated. A full disk then leaves the log online.
     pub(crate) fn guarded_unless_full<T>(&self, result: io::Result<T>) -> Result<T, Rejection> {
         match result {
             Err(error) if limits::is_disk_full(&error) => {
-                self.space()
+                self.dir
+                    .space()
                     .inspect(|space| space.has_refused_write.store(true, Relaxed));
                 let message = format!("{}: {error}", self.path().display());
                 Err(Rejection::new(ErrorCode::KafkaStorageError, message))
             }
             result => self.guarded(result),
         }
-    }
-
-    /// `None` for the metadata log.
-    pub(crate) fn space(&self) -> Option<&Space> {
-        self.place.kept.as_ref().map(|kept| &*kept.space)
     }
 }

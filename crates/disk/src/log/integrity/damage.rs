@@ -3,14 +3,14 @@
 use crate::log::integrity::health::Event;
 use crate::log::integrity::repair::has_changed;
 use crate::log::read::ReadError;
-use crate::log::replica::{Log, segment_of};
+use crate::log::replica::Log;
+use crate::log::segments::segment_of;
 use crate::log::settings::Tiering;
 use crate::storage::limits::is_bad_sector;
 use bytes::Bytes;
 use ottla_records::batch::batches;
-use ottla_records::header::{BatchHeader, MAGIC};
+use ottla_records::header::MAGIC;
 use ottla_system::blocking::may_take_long;
-use ottla_system::locks::atomic::Ordering;
 use ottla_types::Offset;
 use std::fs::File;
 use std::io;
@@ -30,43 +30,11 @@ pub struct Verified {
 }
 
 impl Log {
-    /// Whether the log has damaged ranges. This takes no lock.
-    pub fn is_damaged(&self) -> bool {
-        self.summary.is_damaged.load(Ordering::Acquire)
-    }
-
-    /// Whether the state of producers and transactions may be wrong until `replay_producers`. This takes no lock.
-    pub fn needs_replay(&self) -> bool {
-        self.summary.needs_replay.load(Ordering::Acquire)
-    }
-
-    pub fn needs_repair(&self) -> bool {
-        self.is_damaged() || self.needs_replay()
-    }
-
-    pub fn damaged_ranges(&self) -> Vec<Range<Offset>> {
-        self.manifest.lock().integrity.damaged.clone()
-    }
-
-    /// The first damaged range that overlaps these offsets.
-    pub fn damage_in(&self, offsets: Range<Offset>) -> Option<Range<Offset>> {
-        if !self.is_damaged() || offsets.is_empty() {
-            return None;
-        }
-        let manifest = self.manifest.lock();
-        let first = manifest
-            .integrity
-            .damaged
-            .iter()
-            .find(|range| range.end > offsets.start);
-        first.filter(|range| range.start < offsets.end).cloned()
-    }
-
     /// The offsets at the start of the log whose segments were deleted from outside. `None` for a compacted or tiered log,
     /// whose oldest records may matter as much as any other.
     pub fn deleted_beginning(&self) -> Option<Range<Offset>> {
         let start = self.log_start();
-        let damaged = self.damage_in(start..start + 1)?;
+        let damaged = self.integrity.damage_in(start..start + 1)?;
         if self.was_compacted() || self.settings().tiering != Tiering::Off || self.local_start() != start {
             return None;
         }
@@ -112,13 +80,13 @@ impl Log {
                 (next..limit).contains(&base)
             };
             let is_real_gap =
-                || rest.confirms_gap(next, &batch.header, is_first) && self.damage_in(next..base).is_none();
+                || rest.confirms_gap(next, &batch.header, is_first) && self.integrity.damage_in(next..base).is_none();
             if !is_in_order || (base > next && !is_real_gap()) {
                 break;
             }
             (next, length) = (batch.header.next_offset(), length + batch.size());
         }
-        if length == 0 && (!slice.is_empty() || self.damage_in(next..end).is_some()) {
+        if length == 0 && (!slice.is_empty() || self.integrity.damage_in(next..end).is_some()) {
             return Err(ReadError::Corrupt);
         }
         Ok(bytes.slice(..length))
@@ -130,8 +98,8 @@ impl Log {
         let cuts = self.cleaning.cuts();
         let mut next = offsets.start;
         let mut bytes = 0;
-        let end = offsets.end.min(self.doubtful_from().unwrap_or(Offset::MAX));
-        let mut damaged = self.damage_in(next..next.saturating_add(1));
+        let end = offsets.end.min(self.integrity.doubtful_from().unwrap_or(Offset::MAX));
+        let mut damaged = self.integrity.damage_in(next..next.saturating_add(1));
         while damaged.is_none() && next < offsets.end && bytes < max_bytes {
             let read = match self.read_intact(next..end) {
                 Err(error) if error.is_damage() => Err(next),
@@ -140,7 +108,7 @@ impl Log {
             let checked = read.and_then(|records| {
                 bytes += records.len();
                 batches(&records).try_fold(offsets.end, |_, batch| {
-                    let is_wrong = checks_epochs && self.has_wrong_epoch(&batch.header);
+                    let is_wrong = checks_epochs && self.epochs.contradict(&batch.header);
                     if is_wrong {
                         Err(batch.header.base_offset)
                     } else {
@@ -160,11 +128,6 @@ impl Log {
         })
     }
 
-    pub(crate) fn has_wrong_epoch(&self, header: &BatchHeader) -> bool {
-        let listed = self.epoch_at(header.last_offset());
-        header.leader_epoch != -1 && listed.is_some_and(|listed| listed != header.leader_epoch)
-    }
-
     /// `cuts` is `CleanerState::cuts` from before the read that has failed at this offset.
     fn mark_damage(&self, offset: Offset, cuts: u64) -> io::Result<Range<Offset>> {
         let _writer = self.writer();
@@ -181,7 +144,7 @@ impl Log {
 
     /// The next offset that may be readable, if this one is known to be damaged.
     pub fn damaged_until(&self, offset: Offset) -> Option<Offset> {
-        self.damage_in(offset..offset.saturating_add(1))?;
+        self.integrity.damage_in(offset..offset.saturating_add(1))?;
         may_take_long(|| {
             let _writer = self.writer();
             self.end_of_damage(offset).ok()
@@ -200,14 +163,14 @@ impl Log {
         let probes = (0..32)
             .map(|shift| offset.saturating_add(1 << shift))
             .take_while(|probe| *probe < until);
-        let mut found = probes.filter_map(|probe| Some(self.header_at(probe)?.base_offset));
+        let mut found = probes.filter_map(|probe| Some(self.segments().header_at(probe)?.base_offset));
         Ok(found.find(|base| (offset + 1..until).contains(base)).unwrap_or(until))
     }
 
     /// Skips damage at `offset` without marking it, for a coordinator that has no other replica. Returns the offset at
     /// which to continue.
     pub fn skip_damage(&self, offset: Offset) -> io::Result<Offset> {
-        self.has_lost_records.store(true, Ordering::Release);
+        self.integrity.note_lost_records();
         let next = self.fence(offset)?;
         self.forget_losses(&Event::Repaired(offset..next)).map(|()| next)
     }

@@ -9,6 +9,7 @@
 
 use crate::log::recovery::seal;
 use crate::log::replica::Log;
+use crate::log::segments::{aborted_of, bytes_of};
 use crate::storage::cleaned::CleanedSegment;
 use crate::storage::replace::{read_if_small, remove_if_there};
 use crate::storage::segment::Segment;
@@ -327,7 +328,8 @@ impl OwnExtent {
         self.row.cell(ABORTED).fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Call this before records are removed.
+    /// Call this before records are removed. Otherwise the next start, if the broker crashes halfway, would report them
+    /// as lost.
     pub fn forget(&self) {
         self.row.forget();
     }
@@ -337,6 +339,22 @@ impl OwnExtent {
         self.row.cell(BYTES).store(extent.bytes as i64, Ordering::Relaxed);
         self.row.cell(ABORTED).store(extent.aborted as i64, Ordering::Relaxed);
         self.row.cell(END).store(extent.end, Ordering::Release);
+    }
+
+    /// Sets the least that the log has, both now and once the `new` segments have replaced the `old` ones. The new ones may
+    /// be larger, because tombstones get a delete horizon.
+    pub(crate) fn expect_swap(&self, current: Extent, old: &[Arc<Segment>], new: &[CleanedSegment]) {
+        let bytes = current.bytes - bytes_of(old) + new.iter().map(CleanedSegment::size).sum::<u64>();
+        let aborted = current.aborted - aborted_of(old) + new.iter().map(CleanedSegment::aborted).sum::<u64>();
+        self.set(Extent {
+            bytes: if is_switched_on(Rule::ExpectSmallerExtent) {
+                bytes.min(current.bytes)
+            } else {
+                bytes
+            },
+            end: current.end,
+            aborted: aborted.min(current.aborted),
+        });
     }
 
     /// Call this when the log is deleted. The row is reused once the last reference to the log is gone.
@@ -355,12 +373,6 @@ impl Drop for OwnExtent {
 }
 
 impl Log {
-    /// Must be called before records are removed. Otherwise the next start, if the broker crashes halfway, would report
-    /// them as lost.
-    pub(crate) fn forget_extent(&self) {
-        self.extent.iter().for_each(OwnExtent::forget);
-    }
-
     /// Reports the log's current extent again after records were removed. The caller holds the writer lock.
     pub(crate) fn publish_extent(&self) {
         if let Some(own) = &self.extent {
@@ -368,49 +380,14 @@ impl Log {
         }
     }
 
-    /// Reports the least that the log has, both now and once only `kept` and the new segments are left. These may be
-    /// larger than those that they replace, because tombstones get a delete horizon. The caller holds the writer lock.
-    pub(crate) fn expect_extent<'a>(&self, kept: impl Iterator<Item = &'a Arc<Segment>>, new: &[CleanedSegment]) {
-        if let Some(own) = &self.extent {
-            let kept = self.extent_of(kept);
-            let current = self.current_extent();
-            let max = if is_switched_on(Rule::ExpectSmallerExtent) {
-                current.bytes
-            } else {
-                u64::MAX
-            };
-            own.set(Extent {
-                bytes: max.min(kept.bytes + new.iter().map(CleanedSegment::size).sum::<u64>()),
-                aborted: current
-                    .aborted
-                    .min(kept.aborted + new.iter().map(CleanedSegment::aborted).sum::<u64>()),
-                ..kept
-            });
-        }
-    }
-
     /// The current extent of the log: its bytes, its end offset and its number of aborted transactions.
     pub(crate) fn current_extent(&self) -> Extent {
-        self.extent_of(self.segments().iter())
-    }
-
-    /// The extent of the log if it had only these segments.
-    fn extent_of<'a>(&self, segments: impl Iterator<Item = &'a Arc<Segment>>) -> Extent {
-        let mut extent = Extent {
-            bytes: 0,
+        let segments = self.segments();
+        Extent {
+            bytes: bytes_of(&segments),
             end: self.end_offset(),
-            aborted: 0,
-        };
-        for segment in segments {
-            extent.bytes += segment.size();
-            extent.aborted += u64::from(segment.txn_index.file.count());
+            aborted: aborted_of(&segments),
         }
-        extent
-    }
-
-    /// Number of aborted transactions in the indexes of all segments.
-    pub(crate) fn listed_aborted(&self) -> u64 {
-        self.current_extent().aborted
     }
 }
 

@@ -24,7 +24,9 @@ pub enum Missed {
 impl Log {
     /// Whether anything shows that this log may have transaction markers.
     pub fn has_transactions(&self) -> bool {
-        self.saw_transactions() || self.listed_aborted() > 0 || !self.ongoing_transactions().is_empty()
+        self.writer().producers.saw_transactions()
+            || self.segments().listed_aborted() > 0
+            || !self.ongoing_transactions().is_empty()
     }
 
     /// Looks at batches from the leader before they are appended.
@@ -52,7 +54,7 @@ impl Log {
             let lacks_records = header.base_offset > expected || header.count <= header.last_offset_delta;
             // The removed records were written after the previous batch, so they cannot have expired before it.
             // A timestamp in the future says nothing about when that batch was written.
-            let before = || previous.or_else(|| self.header_at(expected - 1));
+            let before = || previous.or_else(|| self.segments().header_at(expected - 1));
             let is_recent = |before: BatchHeader| expired() < before.max_timestamp && before.max_timestamp <= now;
             if lacks_records {
                 let is_harmless = before().is_some_and(is_recent);

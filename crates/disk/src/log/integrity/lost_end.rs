@@ -1,46 +1,14 @@
 //! Keeps the `Health` of an open log, and cuts off an end that is lost or doubtful once it is known who leads.
 
 use crate::log::integrity::health::{Event, Health};
-use crate::log::replica::{Log, segment_of};
+use crate::log::replica::Log;
 use ottla_records::validate::Rejection;
 use ottla_system::blocking::may_take_long;
-use ottla_system::locks::atomic::Ordering;
 use ottla_types::{Offset, Timestamp};
 use std::io;
 use tracing::{error, info, warn};
 
 impl Log {
-    pub fn health(&self) -> Health {
-        self.manifest.lock().integrity.health
-    }
-
-    /// Whether the log is not `Health::Whole`. This takes no lock.
-    pub fn is_end_unproven(&self) -> bool {
-        self.summary.is_end_unproven.load(Ordering::Acquire)
-    }
-
-    /// The offset from which on a short log must not claim to have anything. This takes no lock.
-    pub fn doubtful_from(&self) -> Option<Offset> {
-        Some(self.summary.certain_below.load(Ordering::Acquire)).filter(|from| *from != Offset::MAX)
-    }
-
-    /// The offset that a short log is known to have reached. Unflushed records that a power failure has taken do not
-    /// count. `Offset::MAX` if the log is an old copy.
-    pub fn missing_until(&self) -> Option<Offset> {
-        self.health().former_end().filter(|until| *until > 0)
-    }
-
-    /// Whether the start has found records missing or damaged, or some were given up since.
-    pub fn has_lost_records(&self) -> bool {
-        self.has_lost_records.load(Ordering::Acquire)
-    }
-
-    /// When this log was last opened after a power failure, in which all replicas may have lost the same unflushed records.
-    /// Known only for the logs of transaction coordinators.
-    pub fn power_failed_at(&self) -> Option<Timestamp> {
-        self.manifest.lock().power_failed_at
-    }
-
     /// Makes the health no better than this. After an error, that holds only until the next start.
     pub fn degrade(&self, health: Health) -> io::Result<()> {
         self.change_integrity(&Event::Degraded(health))
@@ -61,9 +29,11 @@ impl Log {
 
     /// Applies an event even if it cannot be stored.
     pub(crate) fn change_integrity(&self, event: &Event) -> io::Result<()> {
-        let from = self.health().name();
-        let stored = self.force_manifest(|manifest| manifest.integrity.apply(event.clone()));
-        let to = self.health().name();
+        let from = self.integrity.health().name();
+        let stored = self
+            .integrity
+            .force(&self.folder, |manifest| manifest.integrity.apply(event.clone()));
+        let to = self.integrity.health().name();
         if from != to {
             let reason = match event {
                 Event::Compared => "it leads, or follows a leader",
@@ -73,13 +43,13 @@ impl Log {
             info!(replica = %self.name, from, to, reason, "Replica's health changed");
         }
         // The roster has the health, too.
-        self.note_new_setting();
+        self.dir.note_new_setting();
         stored
     }
 
     /// Like `change_integrity`, for events that mean nothing to a healthy log.
     pub(crate) fn forget_losses(&self, event: &Event) -> io::Result<()> {
-        if self.is_end_unproven() || self.needs_repair() {
+        if self.integrity.is_end_unproven() || self.integrity.needs_repair() {
             self.change_integrity(event)
         } else {
             Ok(())
@@ -93,7 +63,7 @@ impl Log {
 
     /// Where `follow` truncates the log. One that is cut to its start gets its producers from remote storage again.
     pub fn cut_as_follower(&self) -> Option<Offset> {
-        let from = self.doubtful_from()?;
+        let from = self.integrity.doubtful_from()?;
         Some(if self.lacks_tiered_producers() {
             from.min(self.log_start())
         } else {
@@ -107,7 +77,7 @@ impl Log {
             // A truncation to this offset would give up the records in remote storage, too.
             if let Some(end) = self
                 .lost_end()
-                .filter(|end| self.is_only_in_tier(end - 1) && *end < self.local_start())
+                .filter(|end| self.offsets.is_only_in_tier(end - 1) && *end < self.local_start())
             {
                 may_take_long(|| self.start_after_tier(&self.boundary_at(end, now)?, now))?;
             }
@@ -119,7 +89,7 @@ impl Log {
     }
 
     fn accept_end(&self, cut: Option<Offset>, now: Timestamp) -> Result<(), Rejection> {
-        if !self.is_end_unproven() {
+        if !self.integrity.is_end_unproven() {
             return Ok(());
         }
         if let Some(end) = cut {
@@ -128,7 +98,7 @@ impl Log {
                 self.name
             );
             may_take_long(|| {
-                if self.has_lost_records() && end > 0 && end <= self.log_start() {
+                if self.integrity.has_lost_records() && end > 0 && end <= self.log_start() {
                     // The damage may lie among deleted records. So the first segment is not read, and the producers are forgotten.
                     self.truncate_fully_and_start_at(end, now)
                 } else {
@@ -146,12 +116,12 @@ impl Log {
 
     /// `doubtful_from`, if no records are left after it. A last batch with a wrong base offset does not count.
     pub fn lost_end(&self) -> Option<Offset> {
-        let from = self.doubtful_from()?;
+        let from = self.integrity.doubtful_from()?;
         let segments = self.segments();
-        let mut rest = segments.iter().skip(segment_of(&segments, from));
+        let mut rest = segments.starting_at(from).iter();
         let is_empty = rest.all(|segment| match segment.locate(from, segment.size()) {
             Ok(Some((_, last))) => {
-                self.has_lost_records() && last.base_offset > from && last.next_offset() == self.end_offset()
+                self.integrity.has_lost_records() && last.base_offset > from && last.next_offset() == self.end_offset()
             }
             found => found.is_ok(),
         });

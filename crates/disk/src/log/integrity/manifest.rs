@@ -6,16 +6,18 @@
 
 use crate::log::integrity::health::{Event, Health, Integrity};
 use crate::log::invariants::WriterGuard;
-use crate::log::replica::{Log, LogLocation};
-use crate::storage::folder::{Folder, MANIFEST};
+use crate::log::log_folder::LogFolder;
+use crate::log::replica::Log;
+use crate::storage::cleaned::CleanedSegment;
+use crate::storage::folder::MANIFEST;
 use crate::storage::segment::Segment;
 use crate::storage::{checksummed, limits, replace};
 use ottla_records::validate::Rejection;
 use ottla_system::blocking::may_take_long;
-use ottla_system::locks::atomic::{AtomicBool, AtomicI64, Ordering};
 use ottla_types::{Offset, Timestamp};
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// A closed segment as it was flushed.
@@ -47,32 +49,11 @@ pub(crate) struct Manifest {
     pub power_failed_at: Option<Timestamp>,
 }
 
-/// The parts of `Manifest::integrity` that requests read without a lock.
-#[derive(Default)]
-pub(crate) struct IntegritySummary {
-    pub is_end_unproven: AtomicBool,
-    pub certain_below: AtomicI64,
-    pub is_damaged: AtomicBool,
-    pub needs_replay: AtomicBool,
-}
-
-impl IntegritySummary {
-    pub fn set(&self, integrity: &Integrity) {
-        self.is_end_unproven
-            .store(integrity.health != Health::Whole, Ordering::Release);
-        self.certain_below
-            .store(integrity.health.certain_below(), Ordering::Release);
-        self.needs_replay
-            .store(integrity.replay_from.is_some(), Ordering::Release);
-        self.is_damaged.store(!integrity.damaged.is_empty(), Ordering::Release);
-    }
-}
-
 impl Manifest {
     /// `None` if the file is missing or damaged, or belongs to another partition.
-    pub fn read(folder: &Folder, place: &LogLocation) -> io::Result<Option<Manifest>> {
+    pub fn read(folder: &LogFolder) -> io::Result<Option<Manifest>> {
         let text = checksummed::read(&folder.named(MANIFEST))?;
-        Ok(text.and_then(|text| Manifest::decode(text.strip_prefix(&place.identity_line())?)))
+        Ok(text.and_then(|text| Manifest::decode(text.strip_prefix(&folder.identity_line())?)))
     }
 
     fn decode(text: &str) -> Option<Manifest> {
@@ -165,6 +146,18 @@ impl Manifest {
         (self.segments, self.swap) = (flushed.collect(), None);
     }
 
+    /// Names a compacted segment that is about to replace those at the indexes `place`. The cleaner has flushed these.
+    pub fn announce_swap(&mut self, segments: &[Arc<Segment>], place: &Range<usize>, cleaned: &CleanedSegment) {
+        let [base, end] = [place.start, place.end].map(|index| segments[index].base_offset);
+        self.list(segments, self.listed_end().max(end));
+        let listed = ListedSegment {
+            end,
+            size: cleaned.size(),
+            txn_checksum: cleaned.txn_checksum(),
+        };
+        (self.swap, self.has_gaps) = (Some((base, listed)), true);
+    }
+
     /// Whether `older` would still be right for a log that has this manifest.
     pub fn extends(&self, older: &Manifest) -> bool {
         let mut kept = older.segments.range(self.local_start..);
@@ -172,16 +165,16 @@ impl Manifest {
     }
 
     /// Writes the file if it changes. `stored` is its present content, if that is known.
-    pub fn store(&self, stored: Option<&Manifest>, folder: &Folder, place: &LogLocation) -> io::Result<()> {
+    pub fn store(&self, stored: Option<&Manifest>, folder: &LogFolder) -> io::Result<()> {
         let text = self.encode();
         if stored.is_some_and(|stored| stored.encode() == text) {
             return Ok(());
         }
         if text == Manifest::default().encode() {
             folder.without_rename(|| replace::remove_if_there(&folder.named(MANIFEST)))?;
-            return may_take_long(|| replace::sync_folder(&folder.path()));
+            return may_take_long(|| folder.sync());
         }
-        let bytes = checksummed::encode(&(place.identity_line() + &text));
+        let bytes = checksummed::encode(&(folder.identity_line() + &text));
         let overwrite = || folder.without_rename(|| replace::overwrite(&folder.named(MANIFEST), &bytes));
         // Most rolls take this way, which needs no flush: a power failure may take a file that has no notes.
         if self.notes().is_empty() && stored.is_some_and(|stored| stored.notes().is_empty() && self.extends(stored)) {
@@ -198,44 +191,16 @@ impl Manifest {
 }
 
 impl Log {
-    /// Changes the manifest, first in the file and then in memory.
-    pub(crate) fn update_manifest(&self, change: impl FnOnce(&mut Manifest)) -> io::Result<()> {
-        let mut is_stored = self.is_manifest_stored.lock();
-        let old = self.manifest.lock().clone();
-        let mut new = old.clone();
-        change(&mut new);
-        // The metadata log is checked against its snapshots instead.
-        if !self.settings().is_metadata_log {
-            let stored = std::mem::take(&mut *is_stored).then_some(&old);
-            new.store(stored, &self.folder, &self.place)?;
-        }
-        let mut manifest = self.manifest.lock();
-        self.summary.set(&new.integrity);
-        (*manifest, *is_stored) = (new, true);
-        Ok(())
-    }
-
-    /// Like `update_manifest`, but memory changes even after an error.
-    pub(crate) fn force_manifest(&self, change: impl Fn(&mut Manifest)) -> io::Result<()> {
-        self.update_manifest(&change).inspect_err(|_| {
-            let mut is_stored = self.is_manifest_stored.lock();
-            *is_stored = false;
-            let mut manifest = self.manifest.lock();
-            change(&mut manifest);
-            self.summary.set(&manifest.integrity);
-        })
-    }
-
     /// Lists the segments that the running flush has covered. Appends need not wait for the file.
     pub(crate) fn list_flushed(&self, writer: WriterGuard<'_>) -> io::Result<()> {
         let segments = self.segments();
         let flushed_to = writer.flushing_to;
         let last = segments.iter().skip(1).rfind(|next| next.base_offset <= flushed_to);
-        if last.is_none_or(|next| next.base_offset == self.manifest.lock().listed_end()) {
+        if last.is_none_or(|next| next.base_offset == self.integrity.manifest().listed_end()) {
             return Ok(());
         }
         let has_gaps = self.was_compacted();
-        let listed = self.update_manifest(move |manifest| {
+        let listed = self.integrity.update(&self.folder, move |manifest| {
             manifest.list(&segments, flushed_to);
             manifest.has_gaps |= has_gaps;
             drop(writer);
@@ -250,48 +215,35 @@ impl Log {
         })
     }
 
-    /// Call this with the writer lock, before the records from this offset on are removed.
-    pub(crate) fn unlist_from(&self, offset: Offset) -> io::Result<()> {
-        let segments = self.segments();
-        self.update_manifest(|manifest| {
-            manifest.list(&segments, offset.min(manifest.listed_end()));
-            manifest.local_start = manifest.local_start.min(offset);
-        })
-    }
-
     /// Call this after the segments below `start` were deleted.
     pub(crate) fn unlist_below(&self, start: Offset) -> io::Result<()> {
-        replace::sync_folder(&self.path())?;
+        self.folder.sync()?;
         let writer = self.writer();
         let segments = self.segments();
-        self.update_manifest(move |manifest| {
+        self.integrity.update(&self.folder, move |manifest| {
             manifest.list(&segments, manifest.listed_end());
-            manifest.local_start = segments.first().map_or(0, |first| first.base_offset.min(start));
+            manifest.local_start = segments.base_offset().min(start);
             drop(writer);
         })
     }
 
     /// Whether compaction may have left gaps in this log, here or on the replica from which it was copied.
     pub fn was_compacted(&self) -> bool {
-        self.settings().batches.compacted || self.has_gaps() || self.cleaned_to().is_some()
+        self.settings().batches.compacted || self.integrity.has_gaps() || self.cleaning.cleaned_to().is_some()
     }
 
     /// Whether the records from this offset on may have replaced earlier ones, here or before they were copied.
     pub fn may_have_replaced_earlier(&self, from: Offset) -> bool {
-        let may_be_copied = self.settings().batches.compacted && self.has_gaps();
-        self.is_compacted_beyond(from) || (may_be_copied && from < self.high_watermark())
+        let may_be_copied = self.settings().batches.compacted && self.integrity.has_gaps();
+        self.cleaning.is_compacted_beyond(from) || (may_be_copied && from < self.high_watermark())
     }
 
     /// Call this before the log gets a gap.
     pub fn allow_gaps(&self) -> Result<(), Rejection> {
-        if self.has_gaps() || self.settings().is_metadata_log {
+        if self.integrity.has_gaps() || self.settings().is_metadata_log {
             return Ok(());
         }
-        self.guarded_unless_full(self.update_manifest(|manifest| manifest.has_gaps = true))
-    }
-
-    fn has_gaps(&self) -> bool {
-        self.manifest.lock().has_gaps
+        self.guarded_unless_full(self.integrity.update(&self.folder, |manifest| manifest.has_gaps = true))
     }
 }
 

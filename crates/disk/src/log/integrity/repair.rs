@@ -6,10 +6,10 @@
 //! of a compacted log differ: one may still have a record whose tombstone or marker another has removed. Mixing them
 //! could bring that record back, so such a log is copied from its start, from a single replica.
 
-use crate::log::dirs::space::SpaceUse;
 use crate::log::integrity::health::Event;
 use crate::log::read::ReadError;
-use crate::log::replica::{Log, bytes_of, segment_of};
+use crate::log::replica::Log;
+use crate::log::segments::{bytes_of, segment_of};
 use crate::storage::cleaned::CleanedSegment;
 use crate::storage::segment::Segment;
 use crate::storage::txn_index::AbortedTxn;
@@ -21,7 +21,6 @@ use ottla_records::control::EndMarker;
 use ottla_records::header::BatchHeader;
 use ottla_records::retain;
 use ottla_records::validate::Rejection;
-use ottla_system::locks::atomic::Ordering;
 use ottla_types::{LeaderEpoch, Offset, ProducerId, Timestamp};
 use std::collections::BTreeMap;
 use std::io;
@@ -74,28 +73,22 @@ impl Log {
     /// `None` if batches of different replicas may be mixed.
     pub fn copy_must_reach(&self) -> Option<Offset> {
         let may_differ = self.settings().batches.compacted || (self.was_compacted() && self.has_transactions());
-        let damaged_until = self.damaged_ranges().last().filter(|_| may_differ)?.end;
-        Some(damaged_until.max(self.purged_below()).min(self.end_offset()))
+        let damaged_until = self.integrity.damaged_ranges().last().filter(|_| may_differ)?.end;
+        Some(damaged_until.max(self.cleaning.purged_below()).min(self.end_offset()))
     }
 
     /// Base offset of the segment that holds this offset, but at least the local start offset.
     pub fn segment_start(&self, offset: Offset) -> Offset {
-        let segments = self.segments();
-        let segment = segments.get(segment_of(&segments, offset));
-        segment.map_or(0, |segment| segment.base_offset).max(self.local_start())
+        self.segments().starting_at(offset)[0]
+            .base_offset
+            .max(self.local_start())
     }
 
     /// The offset after the segment that holds this one.
     pub fn segment_end(&self, offset: Offset) -> Offset {
         let segments = self.segments();
-        let next = segments.get(segment_of(&segments, offset) + 1);
+        let next = segments.starting_at(offset).get(1);
         next.map_or_else(|| self.end_offset(), |next| next.base_offset)
-    }
-
-    fn check_room_for_repair(&self, bytes: u64) -> io::Result<()> {
-        self.has_room(SpaceUse::Repair(bytes))
-            .then_some(())
-            .ok_or_else(|| io::ErrorKind::StorageFull.into())
     }
 
     /// Begins to rebuild the segments that hold these offsets.
@@ -107,11 +100,7 @@ impl Log {
         if offsets.is_empty() || offsets.end > end || self.end_as_leader() < end {
             return Err(has_changed());
         }
-        if self
-            .segments()
-            .last()
-            .is_some_and(|active| active.base_offset < offsets.end)
-        {
+        if self.segments().active().base_offset < offsets.end {
             self.roll_at(&mut writer, end, now)?;
         }
         let segments = self.segments();
@@ -122,7 +111,7 @@ impl Log {
         self.flush_and_checkpoint(rest.end, now).map_err(failed)?;
         let old = segments[place].to_vec();
         let mut aborted = Vec::new();
-        self.check_room_for_repair(bytes_of(&old))?;
+        self.dir.check_room_for_repair(bytes_of(&old))?;
         let needs_replay = old
             .iter()
             .any(|old| old.txn_index.collect(rest.start, Offset::MAX, &mut aborted).is_err());
@@ -168,7 +157,7 @@ impl Repair {
         if records.is_empty() {
             self.skip_to(self.rest.end);
         }
-        for batch in batches(&records).take_while(|batch| !(checks_epochs && log.has_wrong_epoch(&batch.header))) {
+        for batch in batches(&records).take_while(|batch| !(checks_epochs && log.epochs.contradict(&batch.header))) {
             self.push(&batch)?;
         }
         Ok(self.rest.start > from)
@@ -213,10 +202,10 @@ impl Repair {
     fn accept_epoch(&mut self, header: &BatchHeader, source: RepairSource, is_first: bool) -> bool {
         let epoch = header.leader_epoch;
         let offsets = header.base_offset..header.next_offset();
-        if self.log.epoch_at(header.last_offset()).unwrap_or(-1) == epoch {
+        if self.log.epochs.at(header.last_offset()).unwrap_or(-1) == epoch {
             return true;
         }
-        if !source.is_in_sync || offsets.end > self.log.high_watermark() || Some(epoch) > self.log.latest_epoch() {
+        if !source.is_in_sync || offsets.end > self.log.high_watermark() || Some(epoch) > self.log.epochs.latest() {
             return false;
         }
         match self.corrected.last_mut() {
@@ -250,16 +239,16 @@ impl Repair {
             (lost, markers.collect())
         };
         error!("{}: offsets {from} to {} are given up", log.name, lost.end - 1);
-        log.has_lost_records.store(true, Ordering::Release);
+        log.integrity.note_lost_records();
         let spec = |base_offset| BatchSpec {
             base_offset,
-            leader_epoch: log.epoch_at(base_offset).unwrap_or(-1),
+            leader_epoch: log.epochs.at(base_offset).unwrap_or(-1),
             ..BatchSpec::default()
         };
         for (offset, (first, producer_id), commit) in markers {
             let written = self.transactions.get(&producer_id).copied().flatten();
             let is_own = |first: &BatchHeader| first.base_offset < from && first.producer_id == producer_id;
-            let batch = written.or_else(|| log.header_at(first).filter(is_own));
+            let batch = written.or_else(|| log.segments().header_at(first).filter(is_own));
             let (producer_epoch, timestamp) =
                 batch.map_or((0, self.now), |batch| (batch.producer_epoch, batch.max_timestamp));
             let marker = EndMarker {
@@ -340,8 +329,8 @@ impl Repair {
         let header = &batch.header;
         let size = batch.size() as u64;
         self.check_current()?;
-        self.log.check_room_for_repair(size)?;
-        self.log.count_written(size);
+        self.log.dir.check_room_for_repair(size)?;
+        self.log.dir.count_written(size);
         self.begin_segments_up_to(header.base_offset)?;
         let max_bytes = self.old[segment_of(&self.old, header.base_offset)]
             .size()
@@ -396,12 +385,12 @@ impl Repair {
             let first = self.aborted.partition_point(|txn| txn.last_offset < new.base_offset());
             self.aborted.drain(first..).for_each(|txn| new.push_aborted(txn));
             let old = &self.old[segment_of(&self.old, new.base_offset())];
-            new.finish(old.file()?.metadata()?.modified()?, &log.place.pool)?;
+            new.finish(old.file()?.metadata()?.modified()?, &log.folder.pool)?;
         }
         let _flushing = log.flushing.lock();
         let mut writer = log.writer();
         self.check_current()?;
-        let place = log.place_of(&self.old).ok_or_else(has_changed)?;
+        let place = log.segments().place_of(&self.old).ok_or_else(has_changed)?;
         let folder = replace::open(&log.path())?;
         self.prepare_swap(&offsets)?;
         let swapped = log.swap(&mut writer, &folder, place, std::mem::take(&mut self.new), self.now);
@@ -409,9 +398,9 @@ impl Repair {
             .map_err(failed)?;
         // A reader of the old segments must not mark their damage again.
         log.cleaning.cut_to(offsets.start);
-        log.note_cut(offsets.start);
+        log.offsets.note_cut(offsets.start);
         let segments = log.segments();
-        log.force_manifest(|manifest| {
+        log.integrity.force(&log.folder, |manifest| {
             manifest.list(&segments, log.recovery_point());
             manifest.integrity.apply(Event::Repaired(offsets.clone()));
         })
@@ -422,20 +411,23 @@ impl Repair {
     fn prepare_swap(&self, offsets: &Range<Offset>) -> io::Result<()> {
         let log = &self.log;
         let segments = self.log.segments();
-        log.forget_cleaned(offsets.start)?;
-        log.note_purged(self.gaps_below);
+        // The new records may be less compacted than the old ones.
+        log.cleaning.cut_to(offsets.start);
+        log.dir
+            .in_checkpoint(|dir, key| dir.lower_cleaned_to(key, offsets.start))?;
+        log.cleaning.note_purged(self.gaps_below);
         if offsets.start < log.local_start() {
             // The new segments lack the deleted batches, which may end transactions that are open in this snapshot.
             replace::remove_if_there(&self.old[0].snapshot_path())?;
         }
         if !self.corrected.is_empty() {
-            let mut epochs = log.epochs_mut();
-            self.corrected
-                .iter()
-                .for_each(|(epoch, offsets)| epochs.correct(*epoch, offsets));
-            log.write_epochs(&epochs, true)?;
+            log.epochs.change(&log.folder, true, |epochs| {
+                for (epoch, offsets) in &self.corrected {
+                    epochs.correct(*epoch, offsets);
+                }
+            })?;
         }
-        log.update_manifest(|manifest| {
+        log.integrity.update(&log.folder, |manifest| {
             manifest.list(&segments, manifest.listed_end());
             manifest.segments.retain(|base, _| !offsets.contains(base));
             manifest.local_start = self

@@ -57,7 +57,7 @@ impl RosterEntry {
             topic_id: log.topic_id(),
             flushed_to: log.recovery_point(),
             log_start: log.log_start(),
-            is_whole: log.health() == Health::Whole,
+            is_whole: log.integrity.health() == Health::Whole,
             closed: None,
         }
     }
@@ -66,7 +66,7 @@ impl RosterEntry {
         let txn_checksum = log.segments().last().map_or(0, |active| active.txn_index.checksum());
         let closed = ClosedLog {
             bytes: log.size(),
-            aborted: log.listed_aborted(),
+            aborted: log.segments().listed_aborted(),
             txn_checksum,
         };
         RosterEntry {

@@ -5,11 +5,12 @@ use crate::log::integrity::health::Event;
 use crate::log::integrity::repair::has_changed;
 use crate::log::producers::Producers;
 use crate::log::recovery::recover::Replay;
-use crate::log::replica::{Log, Writer, segment_of};
-use crate::storage::replace::{read_if_small, remove_if_there, sync_folder};
+use crate::log::replica::{Log, Writer};
+use crate::log::segments::segment_of;
+use crate::storage::producer_snapshot;
+use crate::storage::replace::{read_if_small, remove_if_there};
 use crate::storage::scan::{SMALL_WINDOW, Scan, Scanned};
 use crate::storage::segment::{Segment, SegmentError};
-use crate::storage::{folder, producer_snapshot};
 use ottla_records::header::BatchHeader;
 use ottla_types::{NO_TIMESTAMP, Offset, ProducerId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,27 +51,14 @@ pub fn oldest_snapshot(segments: &[Arc<Segment>], untouched: Offset, was_compact
 }
 
 impl Log {
-    /// Lists the producer snapshots. Unlike `Inventory::take` it changes nothing, because in an open log the
-    /// `.deleted`, `.cleaned` and `.swap` files are still in use.
-    pub(crate) fn snapshots(&self) -> io::Result<BTreeMap<Offset, PathBuf>> {
-        let mut snapshots = BTreeMap::new();
-        for entry in std::fs::read_dir(self.folder.path())? {
-            let entry = entry?;
-            if let Some((offset, folder::SNAPSHOT)) = entry.file_name().to_str().and_then(folder::parse_file_name) {
-                snapshots.insert(offset, entry.path());
-            }
-        }
-        Ok(snapshots)
-    }
-
     /// Rebuilds the state of the producers as it was at `end`, after a truncation.
     pub(crate) fn reload_producers(&self, writer: &mut Writer, end: Offset, now: Timestamp) -> io::Result<()> {
-        let mut snapshots = self.snapshots()?;
+        let mut snapshots = self.folder.snapshots()?;
         for (_, path) in snapshots.split_off(&(end + 1)) {
             remove_if_there(&path)?;
         }
         let segments = self.segments();
-        if !self.needs_repair() && writer.producers.undo_from(end) {
+        if !self.integrity.needs_repair() && writer.producers.undo_from(end) {
             writer.last_snapshot = snapshots
                 .pop_last()
                 .map_or(segments[0].base_offset, |(offset, _)| offset);
@@ -90,7 +78,7 @@ impl Log {
         writer.producers = producers;
         writer.producers.on_high_watermark(self.high_watermark());
         writer.last_snapshot = snapshot;
-        let hidden = self.damage_in(snapshot..end).map(|range| range.start);
+        let hidden = self.integrity.damage_in(snapshot..end).map(|range| range.start);
         let hidden = hidden
             .into_iter()
             .chain(load.broken)
@@ -114,7 +102,7 @@ impl Log {
             warnings: &mut Vec::new(),
             broken: None,
         };
-        Ok((load.producers(&self.snapshots()?)?.0, load.broken.is_some()))
+        Ok((load.producers(&self.folder.snapshots()?)?.0, load.broken.is_some()))
     }
 
     /// First offsets and producers of the transactions that were open at this offset. This can take long.
@@ -128,13 +116,13 @@ impl Log {
         let cuts = self.cleaning.cuts();
         let segments = self.segments();
         let start = self.local_start();
-        let Some(from) = self.manifest.lock().integrity.replay_from else {
+        let Some(from) = self.integrity.manifest().integrity.replay_from else {
             return Ok(());
         };
         let lock = || {
             let writer = self.writer();
-            let is_same = self.cleaning.cuts() == cuts && Arc::ptr_eq(&segments, &self.segments());
-            (is_same && !self.is_damaged() && self.usable().is_ok())
+            let is_same = self.cleaning.cuts() == cuts && segments.is_same(&self.segments());
+            (is_same && !self.integrity.is_damaged() && self.usable().is_ok())
                 .then_some(writer)
                 .ok_or_else(has_changed)
         };
@@ -147,7 +135,7 @@ impl Log {
             producers.forget_open_transactions();
         }
         let mut replay = Replay::new(producers, Epochs::default(), now);
-        let mut snapshots = self.snapshots()?;
+        let mut snapshots = self.folder.snapshots()?;
         let mut writer = lock()?;
         let mut size = 0;
         snapshots
@@ -175,8 +163,8 @@ impl Log {
         writer.producers.on_high_watermark(self.high_watermark());
         self.publish_unstable(&writer);
         self.publish_extent();
-        sync_folder(&self.path())?;
-        self.update_manifest(|manifest| {
+        self.folder.sync()?;
+        self.integrity.update(&self.folder, |manifest| {
             manifest.list(&segments, manifest.listed_end());
             manifest.integrity.apply(Event::Replayed);
         })

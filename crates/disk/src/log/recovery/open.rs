@@ -13,6 +13,9 @@ mod txn_indexes;
 use crate::log::epochs::Epochs;
 use crate::log::integrity::health::{Event, Health};
 use crate::log::integrity::manifest::Manifest;
+use crate::log::integrity::state::IntegrityState;
+use crate::log::log_folder::LogFolder;
+use crate::log::offsets::LogOffsets;
 use crate::log::producers::Producers;
 use crate::log::recovery::history::{Load, oldest_snapshot};
 use crate::log::recovery::inventory::{Files, Inventory};
@@ -21,12 +24,12 @@ use crate::log::recovery::options::{DirHistory, LogOpenOptions};
 use crate::log::recovery::recover;
 use crate::log::recovery::recover::{Recovered, Replay};
 use crate::log::recovery::verdict::Evidence;
-use crate::log::replica::{InitialState, Log, LogLocation, bytes_of};
+use crate::log::replica::{InitialState, Log, LogLocation};
+use crate::log::segments::bytes_of;
 use crate::log::settings::{LogSettings, Tiering};
-use crate::log::start::{self, StoredStart};
+use crate::log::start::StoredStart;
 use crate::storage::epoch_checkpoint::EpochEntry;
-use crate::storage::folder::Folder;
-use crate::storage::replace::{read_if_small, remove_if_there, replace, sync_folder};
+use crate::storage::replace::{read_if_small, remove_if_there, replace};
 use crate::storage::scan::SMALL_WINDOW;
 use crate::storage::segment::{Layout, Segment, SegmentError};
 use crate::storage::{epoch_checkpoint, folder, limits};
@@ -36,7 +39,6 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 /// Result of opening a log, besides the log itself.
 #[derive(Debug, Default)]
@@ -50,7 +52,7 @@ pub struct OpenReport {
     pub deleted_below: Offset,
     /// The first offset from which records are missing or damaged.
     pub lost_from: Option<Offset>,
-    /// See `Log::has_lost_records`.
+    /// See `IntegrityState::has_lost_records`.
     has_lost_records: bool,
     /// Whether the log has another size than when the last process ended.
     pub has_wrong_size: bool,
@@ -78,24 +80,24 @@ impl Log {
         settings: Arc<LogSettings>,
         options: &LogOpenOptions,
     ) -> io::Result<(Log, OpenReport)> {
-        let folder = Arc::new(Folder::new(place.folder.clone()));
+        let folder = LogFolder::new(&place);
         let inventory = Inventory::take(&folder)?;
         let mut opener = LogOpener::new(&place, &folder, &settings, options, &inventory)?;
         let stored_epochs = opener.stored_epochs(&inventory)?;
         opener.warn_of_unknown_files(&inventory);
         opener.find_start(&inventory, stored_epochs.first());
         let state = opener.run(inventory, stored_epochs)?;
-        let is_manifest_stored = opener.manifest == opener.stored_manifest;
         let mut report = opener.report;
 
         let log = Log::begin(place, folder, state);
-        *log.is_manifest_stored.lock() = is_manifest_stored;
-        log.set_cleaned_to(options.cleaned_to);
-        log.kept_start.store(options.confirmed_log_start(), Ordering::Release);
+        log.cleaning.set_cleaned_to(options.cleaned_to);
+        log.offsets.raise_kept_start(options.confirmed_log_start());
         if log.was_compacted() {
-            log.note_purged(log.end_offset());
+            log.cleaning.note_purged(log.end_offset());
         }
-        log.has_lost_records.store(report.has_lost_records, Ordering::Release);
+        if report.has_lost_records {
+            log.integrity.note_lost_records();
+        }
         if options.is_replicated() && log.lacks_tiered_producers() {
             report
                 .warnings
@@ -110,7 +112,7 @@ impl Log {
 /// State while one log is being opened.
 struct LogOpener<'a> {
     place: &'a LogLocation,
-    folder: &'a Arc<Folder>,
+    folder: &'a LogFolder,
     settings: &'a Arc<LogSettings>,
     options: &'a LogOpenOptions,
     report: OpenReport,
@@ -174,18 +176,18 @@ impl<'a> LogOpener<'a> {
     /// Reads the stored start offset and the manifest.
     fn new(
         place: &'a LogLocation,
-        folder: &'a Arc<Folder>,
+        folder: &'a LogFolder,
         settings: &'a Arc<LogSettings>,
         options: &'a LogOpenOptions,
         inventory: &Inventory,
     ) -> io::Result<LogOpener<'a>> {
         let start_file = if inventory.has_start {
-            start::read(folder, place)?.map_or(StartFile::Foreign, StartFile::Own)
+            folder.read_start()?.map_or(StartFile::Foreign, StartFile::Own)
         } else {
             StartFile::Own(StoredStart::default())
         };
         let (stored_manifest, written_by) = if inventory.has_manifest {
-            (Manifest::read(folder, place)?.unwrap_or_default(), WrittenBy::Ottla)
+            (Manifest::read(folder)?.unwrap_or_default(), WrittenBy::Ottla)
         } else if options.dir_history == DirHistory::OttlaLast && !options.origin.is_added() {
             (Manifest::default(), WrittenBy::Ottla)
         } else {
@@ -419,8 +421,8 @@ impl<'a> LogOpener<'a> {
             for segment in &segments {
                 segment.remove()?;
             }
-            let segment = Segment::create(self.folder, local_start, &self.settings.layout(), &self.place.pool)?;
-            segments = vec![Arc::new(segment)];
+            let segment = self.folder.create_segment(local_start, &self.settings.layout())?;
+            segments = vec![segment];
             end_offset = local_start;
             producers = Producers::default();
         }
@@ -436,24 +438,28 @@ impl<'a> LogOpener<'a> {
         let shows_lost_snapshot = self.settings.is_metadata_log && stored.offset > start.offset;
         if (stored.offset, stored.local) != (start.offset, start.local) && !shows_lost_snapshot {
             // A power failure has lost the file, or Kafka has moved the start.
-            start::note(self.folder, self.place, start)?;
-            start::flush(self.folder)?;
+            self.folder.note_start(start)?;
+            self.folder.flush_start()?;
         }
         let high_watermark = self.options.high_watermark.clamp(local_start, end_offset);
         producers.on_high_watermark(high_watermark);
         self.update_manifest(&segments, &producers)?;
+        let recovery_point = self.flushed_to.min(end_offset);
+        let is_stored = self.manifest == self.stored_manifest;
         Ok(InitialState {
             settings: self.settings.clone(),
             segments,
             end_offset,
-            log_start: self.log_start_for(local_start),
-            local_start,
-            high_watermark,
-            recovery_point: self.flushed_to.min(end_offset),
+            offsets: LogOffsets::new(
+                self.log_start_for(local_start),
+                local_start,
+                high_watermark,
+                recovery_point,
+            ),
             epochs,
             producers,
             last_snapshot,
-            manifest: self.manifest.clone(),
+            integrity: IntegrityState::new(self.manifest.clone(), is_stored, !self.settings.is_metadata_log),
             now: self.options.now,
         })
     }
@@ -466,12 +472,12 @@ impl<'a> LogOpener<'a> {
                 preallocate: None,
                 ..self.settings.layout()
             };
-            let empty = Segment::create(self.folder, base, &layout, &self.place.pool)?;
+            let empty = self.folder.create_segment(base, &layout)?;
             // Retention goes by this time if the missing records are given up.
             empty
                 .file()?
                 .set_modified(segments[0].file()?.metadata()?.modified()?)?;
-            segments.insert(0, Arc::new(empty));
+            segments.insert(0, empty);
         }
         Ok(())
     }
@@ -484,8 +490,8 @@ impl<'a> LogOpener<'a> {
         if segments.is_empty() {
             // Continues after the recovery point: offsets are never assigned twice, even if their records are lost.
             let base = self.local_start.max(self.keep_below).max(0);
-            let segment = Segment::create(self.folder, base, &self.settings.layout(), &self.place.pool)?;
-            segments.push(Arc::new(segment));
+            let segment = self.folder.create_segment(base, &self.settings.layout())?;
+            segments.push(segment);
         }
         Ok(segments)
     }
@@ -494,7 +500,7 @@ impl<'a> LogOpener<'a> {
     /// is noted for `repair_txn_indexes`.
     fn segment(&mut self, base: Offset, files: &Files) -> io::Result<Segment> {
         let size = files.log.unwrap_or(0);
-        let segment = Segment::new(self.folder, base, size, &self.place.pool);
+        let segment = Segment::new(self.folder, base, size, &self.folder.pool);
         let whole = [
             segment.index.file.adopt(files.index.unwrap_or(0)),
             segment.time_index.file.adopt(files.time_index.unwrap_or(0)),
@@ -661,7 +667,7 @@ impl<'a> LogOpener<'a> {
         let recovered = recover::settle_all(segments, first, recovery_point, self.options.is_replicated(), scanned)?;
         if segments.len() < before {
             // If a power failure brought a removed segment back, it would overlap the records that take its place.
-            sync_folder(&self.place.folder)?;
+            self.folder.sync()?;
         }
         let Recovered {
             end_offset,
@@ -671,8 +677,8 @@ impl<'a> LogOpener<'a> {
             needs_segment,
         } = recovered;
         if needs_segment {
-            let segment = Segment::create(self.folder, end_offset, &self.settings.layout(), &self.place.pool)?;
-            segments.push(Arc::new(segment));
+            let segment = self.folder.create_segment(end_offset, &self.settings.layout())?;
+            segments.push(segment);
         }
         // `store_verdict` has already warned of records of which no bytes are left.
         for damage in damaged.iter().filter(|damage| damage.from < damage.to) {

@@ -9,7 +9,7 @@ use crate::log::epochs::{EpochOrder, Epochs};
 use crate::log::producers::{Producers, ValidationRules, Verdict};
 use crate::log::recovery::open::Damaged;
 use crate::log::recovery::verdict::SegmentScan;
-use crate::log::replica::aborted_between;
+use crate::log::segments::aborted_between;
 use crate::log::settings::LogSettings;
 use crate::log::verification::Proof;
 use crate::storage::index_builder::IndexBuilder;

@@ -247,7 +247,7 @@ fn truncation_removes_whole_batches_and_their_leader_epochs() {
     world.log.advance_high_watermark(40);
     world.log.truncate_to(21, NOW).unwrap();
     assert_eq!((world.log.end_offset(), world.log.high_watermark()), (20, 20));
-    assert_eq!(world.log.latest_epoch(), Some(9));
+    assert_eq!(world.log.epochs.latest(), Some(9));
     assert_eq!(world.read_from(0).unwrap(), (0..20).step_by(2).collect::<Vec<_>>());
     let appended = world
         .log
@@ -276,7 +276,7 @@ fn truncation_to_the_log_end_removes_a_leader_epoch_without_records() {
     for (at, latest) in [(3, 5), (2, 3)] {
         world.log.truncate_to(at, NOW).unwrap();
         assert_eq!(
-            (world.log.end_offset(), world.log.latest_epoch()),
+            (world.log.end_offset(), world.log.epochs.latest()),
             (2, Some(latest)),
             "at {at}"
         );

@@ -153,7 +153,11 @@ fn compaction_keeps_the_latest_record_of_each_key_at_its_offset() {
     assert_eq!(world.records(), expected);
     assert!(world.log.size() < before / 5);
     assert_eq!(
-        (world.log.log_start(), world.log.end_offset(), world.log.cleaned_to()),
+        (
+            world.log.log_start(),
+            world.log.end_offset(),
+            world.log.cleaning.cleaned_to()
+        ),
         (0, 100, Some(100))
     );
     assert!(
@@ -189,7 +193,7 @@ fn files_replaced_by_compaction_stay_readable_until_they_are_deleted() {
     let bytes = slice.bytes().unwrap();
     world.clean();
     assert_eq!(slice.bytes().unwrap(), bytes);
-    world.log.close_idle_files();
+    world.log.segments().close_files();
     old.iter().for_each(|segment| segment.close());
     for segment in old.iter().take(old.len() - 1) {
         let (position, header) = segment.locate(segment.base_offset, segment.size()).unwrap().unwrap();
@@ -227,7 +231,7 @@ fn compaction_does_not_disturb_open_readers() {
         world.put(if value == "2" { "a" } else { "b" }, Some(value));
         world.roll_and_clean();
     }
-    world.log.close_idle_files();
+    world.log.segments().close_files();
     for (bytes, slice) in begun {
         assert_eq!(slice.bytes().unwrap(), bytes);
     }
@@ -340,13 +344,13 @@ fn compaction_removes_aborted_records_at_once_and_their_marker_later() {
             (7, 7, 1)
         ]
     );
-    let aborted = world.log.aborted_transactions(0, 100).unwrap();
+    let aborted = world.log.segments().aborted_transactions(0, 100).unwrap();
     assert_eq!(aborted.iter().map(|txn| txn.first_offset).collect::<Vec<_>>(), [1, 5]);
     // No records of the first transaction are left, so its marker gets a delete horizon.
     world.put("y", Some("2"));
     world.roll_and_clean();
     assert!(world.shape().contains(&(2, 2, 1)));
-    let aborted = world.log.aborted_transactions(0, 100).unwrap();
+    let aborted = world.log.segments().aborted_transactions(0, 100).unwrap();
     assert_eq!(aborted.iter().map(|txn| txn.first_offset).collect::<Vec<_>>(), [5]);
     world.now += 1_000;
     world.put("x", Some("3"));
@@ -420,7 +424,7 @@ fn a_small_offset_map_splits_compaction_into_several_rounds() {
         ..LIMITS
     };
     let mut rounds = 0;
-    while world.log.cleaned_to() != Some(80) {
+    while world.log.cleaning.cleaned_to() != Some(80) {
         let report = world.clean_with(&limits).unwrap();
         assert!(report.end > report.first_dirty && report.keys <= 7);
         rounds += 1;
@@ -481,7 +485,7 @@ fn compaction_is_abandoned_if_the_log_is_truncated_or_deleted_meanwhile() {
         let act = || change(&world);
         let done = world.log.clean(&dirt, &LIMITS, &Meanwhile(&act, Cell::new(false)), NOW);
         assert!(matches!(done, Err(CleanError::Stopped)), "{case}: {done:?}");
-        assert_eq!(world.log.cleaned_to(), None, "{case}");
+        assert_eq!(world.log.cleaning.cleaned_to(), None, "{case}");
         assert!(!world.names().iter().any(|name| name.ends_with(".cleaned")), "{case}");
         if !case.starts_with("retired") {
             let expected: Vec<Offset> = (world.log.log_start()..world.log.end_offset()).collect();
@@ -501,15 +505,15 @@ fn a_log_truncated_just_before_compaction_does_not_count_as_cleaned() {
     world.log.truncate_to(30, NOW).unwrap();
     let done = world.log.clean(&dirt, &LIMITS, &Free, NOW);
     assert!(matches!(done, Err(CleanError::Stopped)), "{done:?}");
-    assert_eq!((world.log.cleaned_to(), world.records().len()), (None, 30));
+    assert_eq!((world.log.cleaning.cleaned_to(), world.records().len()), (None, 30));
     world.put("k", Some("31"));
     let report = world.roll_and_clean();
     assert_eq!(
-        (report.end, world.log.cleaned_to(), world.records().len()),
+        (report.end, world.log.cleaning.cleaned_to(), world.records().len()),
         (31, Some(31), 1)
     );
     world.log.truncate_to(10, NOW).unwrap();
-    assert_eq!(world.log.cleaned_to(), Some(10));
+    assert_eq!(world.log.cleaning.cleaned_to(), Some(10));
 }
 
 #[test]
@@ -625,7 +629,7 @@ fn losing_the_latest_snapshot_does_not_reopen_a_transaction_that_compaction_has_
 #[test]
 fn a_truncation_does_not_reopen_such_a_transaction_even_if_the_checkpoint_of_compaction_was_lost() {
     let world = with_outdated_snapshots();
-    world.log.set_cleaned_to(None);
+    world.log.cleaning.set_cleaned_to(None);
     world.log.truncate_to(4, world.now).unwrap();
     assert_eq!(world.log.ongoing_transactions(), []);
 }
@@ -699,7 +703,7 @@ fn the_minimum_lag_protects_records_without_a_timestamp() {
     world.log.roll(world.now).unwrap();
     world.now = world.log.segments()[0].modified().unwrap();
     assert_eq!(world.dirt().first_uncleanable, 0);
-    world.log.set_cleaned_to(Some(1_000));
+    world.log.cleaning.set_cleaned_to(Some(1_000));
     assert_eq!(world.dirt().first_uncleanable, 0, "even with a wrong checkpoint");
     world.now += 60_001;
     assert_eq!(world.dirt().first_uncleanable, 1);
@@ -814,7 +818,7 @@ fn a_cleaner_checkpoint_that_is_too_high_does_not_bring_a_deleted_key_back() {
     let mut world = compacted();
     world.put("key", Some("deleted"));
     world.put("key", None);
-    world.log.set_cleaned_to(Some(2));
+    world.log.cleaning.set_cleaned_to(Some(2));
     for _ in 0..2 {
         world.put("other", Some("value"));
         world.roll_and_clean();

@@ -338,7 +338,7 @@ fn survives(clean: bool, damage_kind: &str, pick: &str) {
             "{case}: {sequence}"
         );
     }
-    assert_eq!(world.log.latest_epoch(), Some(0), "{case}");
+    assert_eq!(world.log.epochs.latest(), Some(0), "{case}");
     assert_eq!(world.fill(3), 30, "{case}");
     world.restart();
     assert_eq!(world.read_from(0).unwrap(), (0..30).collect::<Vec<_>>(), "{case}");
@@ -382,7 +382,8 @@ fn a_restart_completes_an_interrupted_compaction_and_removes_temporary_files() {
         match manifest {
             "names the swap" => world
                 .log
-                .update_manifest(|stored| stored.swap = Some((0, listed)))
+                .integrity
+                .update(&world.log.folder, |stored| stored.swap = Some((0, listed)))
                 .unwrap(),
             "removed by Kafka" => std::fs::remove_file(world.path(".ottla_manifest.deleted")).unwrap(),
             _ => {}
@@ -451,7 +452,12 @@ fn the_next_transaction_does_not_decide_one_whose_marker_is_damaged() {
         if next_ends {
             append(at(world.log.end_offset(), marker(5, next_epoch, !commit)));
         }
-        let state = |log: &Log| (log.aborted_transactions(0, 4).unwrap(), log.ongoing_transactions());
+        let state = |log: &Log| {
+            (
+                log.segments().aborted_transactions(0, 4).unwrap(),
+                log.ongoing_transactions(),
+            )
+        };
         let before = state(&world.log);
         flip(&world.path(&format!("{FIRST}.log")), marker_end - 2, 1);
         let killed = Known {
@@ -473,7 +479,7 @@ fn a_damaged_abort_marker_at_the_end_of_a_flushed_log_still_counts() {
         .unwrap();
     flip(&world.path(&format!("{FIRST}.log")), world.log.size() - 2, 1);
     world.reopen(false, Known::flushed_to(2, 2));
-    assert_eq!(world.log.aborted_transactions(0, 2).unwrap().len(), 1);
+    assert_eq!(world.log.segments().aborted_transactions(0, 2).unwrap().len(), 1);
     assert_eq!(world.log.ongoing_transactions(), []);
 }
 
@@ -492,7 +498,7 @@ fn a_transaction_index_that_is_damaged_while_the_log_is_open_is_not_believed() {
             world.fill(1);
             world.log.truncate_to(2, NOW).unwrap();
         }
-        let read = world.log.aborted_transactions(0, 2);
+        let read = world.log.segments().aborted_transactions(0, 2);
         assert!(read.is_err_and(|error| ReadError::from(error).is_damage()));
     }
 }
@@ -515,12 +521,16 @@ fn a_damaged_transaction_index_does_not_hide_aborted_transactions() {
                     .unwrap();
                 world.log.advance_high_watermark(world.log.end_offset());
             }
-            let aborted = world.log.aborted_transactions(0, 8).unwrap();
+            let aborted = world.log.segments().aborted_transactions(0, 8).unwrap();
             assert_eq!(aborted.len(), 3);
             let known = world.stop();
             harm(&world.path(&format!("{FIRST}.txnindex")), damage_kind);
             world.reopen(clean, known);
-            assert_eq!(world.log.aborted_transactions(0, 8).unwrap(), aborted, "{case}");
+            assert_eq!(
+                world.log.segments().aborted_transactions(0, 8).unwrap(),
+                aborted,
+                "{case}"
+            );
         }
     }
 }
@@ -539,11 +549,15 @@ fn a_changed_transaction_index_of_a_flushed_segment_is_rebuilt_after_a_power_fai
         }
         world.log.roll(NOW).unwrap();
         world.log.flush(4, NOW).unwrap();
-        let aborted = world.log.aborted_transactions(0, 4).unwrap();
+        let aborted = world.log.segments().aborted_transactions(0, 4).unwrap();
         let known = world.known();
         harm(&world.path(&format!("{FIRST}.txnindex")), damage_kind);
         world.reopen(false, known);
-        assert_eq!(world.log.aborted_transactions(0, 4).unwrap(), aborted, "{damage_kind}");
+        assert_eq!(
+            world.log.segments().aborted_transactions(0, 4).unwrap(),
+            aborted,
+            "{damage_kind}"
+        );
     }
 }
 
@@ -563,7 +577,10 @@ fn a_truncation_does_not_make_a_changed_transaction_index_pass_for_intact() {
     world.log.truncate_to(2, NOW).unwrap();
     let known = world.stop();
     world.reopen(true, known);
-    assert_eq!(world.log.aborted_transactions(0, 2).unwrap()[0].producer_id, 5);
+    assert_eq!(
+        world.log.segments().aborted_transactions(0, 2).unwrap()[0].producer_id,
+        5
+    );
 }
 
 #[test]
@@ -576,14 +593,14 @@ fn the_transaction_index_is_rebuilt_if_all_indexes_of_a_closed_segment_are_lost(
         .unwrap();
     world.fill(20);
     world.log.advance_high_watermark(world.log.end_offset());
-    let aborted = world.log.aborted_transactions(0, 2).unwrap();
+    let aborted = world.log.segments().aborted_transactions(0, 2).unwrap();
     assert_eq!(aborted.len(), 1);
     let known = world.stop();
     for kind in ["index", "timeindex", "txnindex"] {
         std::fs::remove_file(world.path(&format!("{FIRST}.{kind}"))).unwrap();
     }
     world.reopen(true, known);
-    assert_eq!(world.log.aborted_transactions(0, 2).unwrap(), aborted);
+    assert_eq!(world.log.segments().aborted_transactions(0, 2).unwrap(), aborted);
 }
 
 #[test]
@@ -599,7 +616,7 @@ fn a_lost_transaction_index_of_a_closed_segment_is_rebuilt() {
                 .unwrap();
             world.fill(20);
             world.log.advance_high_watermark(world.log.end_offset());
-            let aborted = world.log.aborted_transactions(0, 20).unwrap();
+            let aborted = world.log.segments().aborted_transactions(0, 20).unwrap();
             assert_eq!(aborted.len(), 1);
             let known = world.stop();
             for name in world.names().iter().filter(|name| name.ends_with(".txnindex")) {
@@ -609,7 +626,7 @@ fn a_lost_transaction_index_of_a_closed_segment_is_rebuilt() {
                 }
             }
             world.reopen(clean, known);
-            let found = world.log.aborted_transactions(0, 20).unwrap();
+            let found = world.log.segments().aborted_transactions(0, 20).unwrap();
             assert_eq!(found, aborted, "clean: {clean}, all: {all}");
         }
     }
@@ -632,7 +649,7 @@ fn leader_epochs_of_truncated_records_do_not_return_after_a_power_failure() {
     std::fs::write(&file, old).unwrap();
     world.crash();
     assert_eq!(
-        [0, 1, 2, 3, 4].map(|offset| world.log.epoch_at(offset)),
+        [0, 1, 2, 3, 4].map(|offset| world.log.epochs.at(offset)),
         [1, 3, 3, 4, 6].map(Some)
     );
 }
@@ -682,7 +699,7 @@ fn an_only_replica_keeps_intact_batches_around_a_wrong_leader_epoch() {
         std::fs::write(path, bytes).unwrap();
         world.crash();
         assert_eq!(world.read_from(0).unwrap(), [0, 1, 2, 3], "{wrong}");
-        assert_eq!(world.log.latest_epoch(), Some(3), "{wrong}");
+        assert_eq!(world.log.epochs.latest(), Some(3), "{wrong}");
     }
 }
 
@@ -716,7 +733,7 @@ fn a_deleted_transaction_index_is_damage_but_a_deleted_offset_index_is_not() {
             .append(&marker(7, 0, false), &AppendOptions::coordinator(0), NOW)
             .unwrap();
         world.fill(3);
-        world.log.close_idle_files();
+        world.log.segments().close_files();
         std::fs::remove_file(world.path(&format!("{FIRST}.{kind}"))).unwrap();
         let slice = world.log.read(0, 1, true, 5).unwrap();
         let found = world.log.aborted_in(&slice, 0).map(|aborted| aborted.len());
@@ -758,7 +775,7 @@ fn a_last_batch_with_an_unknown_leader_epoch_is_doubtful() {
         (known.replicated, known.extent_at_stop) = (true, Some(world.log.current_extent()));
         flip(&world.path(&format!("{FIRST}.log")), last + 15, 1);
         world.reopen(clean, known);
-        assert_eq!(world.log.doubtful_from(), Some(2), "{clean}");
+        assert_eq!(world.log.integrity.doubtful_from(), Some(2), "{clean}");
     }
 }
 
@@ -796,7 +813,7 @@ fn a_leader_epoch_that_goes_back_is_doubtful_and_removes_no_other_epochs() {
             },
         );
         assert_eq!(
-            (world.log.doubtful_from(), world.log.epoch_at(0)),
+            (world.log.integrity.doubtful_from(), world.log.epochs.at(0)),
             (Some(1), Some(3)),
             "{recovery_point}"
         );
@@ -819,7 +836,7 @@ fn after_a_power_failure_a_gap_before_the_last_batch_of_a_compacted_log_is_doubt
     world.settings.batches.compacted = true;
     flip(&world.path("00000000000000000004.log"), size + 7, 2);
     world.reopen(false, known);
-    assert_eq!(world.log.doubtful_from(), Some(5));
+    assert_eq!(world.log.integrity.doubtful_from(), Some(5));
 }
 
 #[test]
@@ -852,7 +869,7 @@ fn a_leader_epoch_that_is_listed_too_high_is_corrected() {
     world.stop();
     std::fs::write(world.path("leader-epoch-checkpoint"), "0\n1\n7 0\n").unwrap();
     world.reopen(true, known);
-    assert_eq!((world.first_loss(), world.log.latest_epoch()), (None, Some(3)));
+    assert_eq!((world.first_loss(), world.log.epochs.latest()), (None, Some(3)));
 }
 
 #[test]
@@ -867,7 +884,7 @@ fn the_first_batch_of_a_leader_epoch_is_doubtful_if_it_shows_the_previous_one() 
     known.extent_at_stop = Some(world.log.current_extent());
     flip(&world.path("00000000000000000004.log"), 2 * size + 15, 4);
     world.reopen(false, known);
-    assert_eq!(world.log.doubtful_from(), Some(6));
+    assert_eq!(world.log.integrity.doubtful_from(), Some(6));
 }
 
 #[test]

@@ -101,7 +101,7 @@ impl Broker {
                 ..ONLY_REPLICA
             },
         );
-        assert!(broker.dirs.get("t", 0).is_none_or(|log| !log.needs_repair()));
+        assert!(broker.dirs.get("t", 0).is_none_or(|log| !log.integrity.needs_repair()));
         (broker, report)
     }
 
@@ -248,7 +248,7 @@ fn a_gap_does_not_end_a_log_that_kafka_may_have_compacted() {
         } else {
             // The manifest of a segment that was never flushed lists nothing.
             log.allow_gaps().unwrap();
-            log.unlist_from(0).unwrap();
+            log.integrity.unlist_from(&log.folder, &log.segments(), 0).unwrap();
         }
         let (broker, _) = broker.restart(false);
         let found = broker.dirs.get("t", 0).unwrap().end_offset();
@@ -739,12 +739,12 @@ fn records_that_replace_truncated_ones_during_a_move_do_not_count_as_compacted()
     broker.create(0);
     broker.fill(0, 10);
     let log = broker.dirs.get("t", 0).unwrap();
-    log.set_cleaned_to(Some(8));
+    log.cleaning.set_cleaned_to(Some(8));
     broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
     log.truncate_to(5, NOW).unwrap();
     broker.fill(0, 10);
     broker.copy();
-    assert!(broker.finish_move().cleaned_to() <= Some(5));
+    assert!(broker.finish_move().cleaning.cleaned_to() <= Some(5));
 }
 
 #[test]
@@ -1022,7 +1022,10 @@ fn a_log_that_cannot_be_opened_keeps_its_checkpoints_and_does_not_count_as_close
     std::fs::remove_file(broker.path("one/t-0/leader-epoch-checkpoint")).unwrap();
     let (broker, _) = broker.restart(false);
     let log = broker.dirs.get("t", 0).unwrap();
-    assert_eq!((log.log_start(), log.end_offset(), log.is_end_unproven()), (2, 5, true));
+    assert_eq!(
+        (log.log_start(), log.end_offset(), log.integrity.is_end_unproven()),
+        (2, 5, true)
+    );
 }
 
 #[test]
@@ -1113,13 +1116,13 @@ fn records_in_place_of_truncated_ones_do_not_count_as_compacted_after_a_crash() 
     broker.create(0);
     broker.fill(0, 20);
     let log = broker.dirs.get("t", 0).unwrap();
-    log.set_cleaned_to(Some(15));
+    log.cleaning.set_cleaned_to(Some(15));
     broker.without_failure(|dirs| dirs.checkpoint_cleaned());
     log.truncate_to(5, NOW).unwrap();
     broker.fill(0, 15);
     drop(log);
     let (broker, _) = broker.restart(false);
-    assert_eq!(broker.dirs.get("t", 0).unwrap().cleaned_to(), Some(5));
+    assert_eq!(broker.dirs.get("t", 0).unwrap().cleaning.cleaned_to(), Some(5));
 }
 
 #[test]
@@ -1247,7 +1250,7 @@ fn a_copy_of_a_log_that_may_lack_records_is_marked_in_the_same_way() {
     let log = broker.dirs.get("t", 0).unwrap();
     log.degrade(Health::doubtful(7)).unwrap();
     broker.copy();
-    assert_eq!(broker.finish_move().doubtful_from(), Some(7));
+    assert_eq!(broker.finish_move().integrity.doubtful_from(), Some(7));
 }
 
 #[test]
@@ -1493,16 +1496,16 @@ fn a_move_does_not_end_the_check_for_lost_transaction_markers() {
     let (broker, _) = broker.restart(false);
     let log = broker.dirs.get("t", 0).unwrap();
     log.hold_transactions(true);
-    log.has_lost_records.store(true, std::sync::atomic::Ordering::Release);
+    log.integrity.note_lost_records();
     drop(log);
     for target in ["two", "one"] {
         broker.dirs.begin_move(("t", 0), &broker.path(target), NOW).unwrap();
         broker.copy();
         let moved = broker.finish_move();
-        assert!(moved.holds_transactions() && moved.has_lost_records());
+        assert!(moved.held.any() && moved.integrity.has_lost_records());
     }
     let (broker, _) = broker.restart(true);
-    assert!(broker.dirs.get("t", 0).unwrap().may_lack_markers());
+    assert!(broker.dirs.get("t", 0).unwrap().integrity.may_lack_markers());
 }
 
 #[test]
@@ -1533,7 +1536,7 @@ fn a_copy_is_no_longer_doubtful_once_its_log_is_complete_again() {
     broker.fill(0, 5);
     broker.copy();
     let moved = broker.finish_move();
-    assert_eq!((moved.doubtful_from(), moved.end_offset()), (None, 12));
+    assert_eq!((moved.integrity.doubtful_from(), moved.end_offset()), (None, 12));
 }
 
 #[test]
@@ -1614,7 +1617,10 @@ fn a_folder_that_was_moved_by_hand_is_checked_against_its_former_log_dir() {
         }
         let (broker, _) = broker.restart(false);
         let log = broker.dirs.get("t", 0).unwrap();
-        assert_eq!((log.has_lost_records(), log.end_offset()), (loses_segment, 20));
+        assert_eq!(
+            (log.integrity.has_lost_records(), log.end_offset()),
+            (loses_segment, 20)
+        );
     }
 }
 
@@ -1675,8 +1681,11 @@ fn a_folder_from_a_retired_log_dir_is_checked_but_not_cut() {
             NOW,
         );
         let log = dirs.get("t", 0).unwrap();
-        assert_eq!((log.doubtful_from(), log.end_offset()), (None, 20));
-        assert_eq!(log.damaged_ranges(), Vec::from_iter(is_damaged.then_some(5..10)));
+        assert_eq!((log.integrity.doubtful_from(), log.end_offset()), (None, 20));
+        assert_eq!(
+            log.integrity.damaged_ranges(),
+            Vec::from_iter(is_damaged.then_some(5..10))
+        );
     }
 }
 
@@ -1829,7 +1838,7 @@ fn a_moved_or_deleted_log_leaves_the_cleaner_checkpoint_before_its_files_are_rem
         let broker = Broker::start();
         broker.create(0);
         broker.fill(0, 20);
-        broker.dirs.get("t", 0).unwrap().set_cleaned_to(Some(10));
+        broker.dirs.get("t", 0).unwrap().cleaning.set_cleaned_to(Some(10));
         broker.without_failure(|dirs| dirs.checkpoint_cleaned());
         let noted = || std::fs::read_to_string(broker.path("one").join(checkpoint::CLEANER_OFFSETS)).unwrap();
         assert!(noted().contains("t 0 10"));

@@ -6,7 +6,6 @@ use crate::log::replica::Writer;
 use crate::log::tests::world::{World, batch, transactional};
 use ottla_records::batch::Batch;
 use ottla_types::ErrorCode;
-use std::sync::atomic::Ordering;
 
 /// Changes a log under its writer lock. It has several segments and an open transaction.
 fn change_log(change: impl FnOnce(&Log, &mut Writer)) {
@@ -25,7 +24,7 @@ fn the_high_watermark_must_not_pass_the_log_end() {
 #[test]
 #[should_panic = "the recovery point 99 is beyond the log end"]
 fn the_recovery_point_must_not_pass_the_log_end() {
-    change_log(|log, _| log.recovery_point.store(99, Ordering::Release));
+    change_log(|log, _| log.offsets.raise_recovery_point(99));
 }
 
 #[test]
@@ -61,7 +60,7 @@ fn leader_epochs_must_ascend() {
     use crate::storage::epoch_checkpoint::EpochEntry;
     change_log(|log, _| {
         let entries = [2, 1].map(|epoch| EpochEntry { epoch, start: 0 });
-        log.write_epochs(&Epochs::new(entries.to_vec()), false).unwrap();
+        log.epochs.replace(&log.folder, Epochs::new(entries.to_vec())).unwrap();
     });
 }
 

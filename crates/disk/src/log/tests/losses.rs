@@ -57,14 +57,14 @@ impl Stopped {
         self.world.reopen(true, known);
         let world = &self.world;
         let intact = self.world.replica_with(&self.whole);
-        let claimed = world.log.doubtful_from().unwrap_or(world.log.end_offset());
+        let claimed = world.log.integrity.doubtful_from().unwrap_or(world.log.end_offset());
         assert!(
-            claimed < COUNT || world.log.is_damaged(),
+            claimed < COUNT || world.log.integrity.is_damaged(),
             "{case}: it claims what it does not have"
         );
         for offset in world.log.log_start()..claimed {
             let read = world.log.read(offset, 1, true, claimed);
-            if world.log.damage_in(offset..offset + 1).is_some() {
+            if world.log.integrity.damage_in(offset..offset + 1).is_some() {
                 assert!(read.is_err_and(|error| error.is_damage()), "{case}: {offset}");
             } else {
                 assert!(
@@ -75,7 +75,7 @@ impl Stopped {
         }
         world.log.follow(NOW).unwrap();
         assert_eq!(
-            (world.log.doubtful_from(), world.log.end_offset()),
+            (world.log.integrity.doubtful_from(), world.log.end_offset()),
             (None, claimed),
             "{case}"
         );
@@ -269,7 +269,7 @@ fn a_missing_segment_of_a_compacted_log_is_detected() {
     );
     let base: Offset = lost.parse().unwrap();
     // The segment was not flushed, so the log ends before it.
-    assert!(world.log.is_end_unproven());
+    assert!(world.log.integrity.is_end_unproven());
     world.log.follow(NOW).unwrap();
     assert_eq!(world.log.end_offset(), base);
     assert!(intact.all_batches().starts_with(&world.all_batches()));
@@ -298,7 +298,10 @@ fn a_flushed_segment_of_a_compacted_log_is_missed_after_a_power_failure() {
         }
         world.reopen(false, known);
         if loses_segment {
-            assert!(world.log.damaged_ranges().contains(&offsets), "list lost: {loses_list}");
+            assert!(
+                world.log.integrity.damaged_ranges().contains(&offsets),
+                "list lost: {loses_list}"
+            );
             assert!(world.read_from(base).is_err_and(|error| error.is_damage()));
             world.expect_repair(&intact);
         }
@@ -398,7 +401,11 @@ fn a_compacted_log_that_loses_its_empty_first_segment_is_repaired() {
         }
         world.reopen(true, known);
         assert!(
-            world.log.damage_in(0..1).is_some_and(|range| range.end >= next),
+            world
+                .log
+                .integrity
+                .damage_in(0..1)
+                .is_some_and(|range| range.end >= next),
             "list lost: {loses_list}"
         );
         assert!(world.read_from(0).is_err_and(|error| error.is_damage()));
@@ -414,7 +421,7 @@ fn a_lost_end_of_a_compacted_log_is_detected_if_its_former_size_is_known() {
     std::fs::write(world.path(&last), b"").unwrap();
     world.reopen(false, known);
     // The lost records may have been in any gap, so the log may be doubtful from an earlier one on.
-    assert!(world.log.doubtful_from().is_some_and(|from| from <= base));
+    assert!(world.log.integrity.doubtful_from().is_some_and(|from| from <= base));
 }
 
 #[test]
@@ -433,7 +440,7 @@ fn a_log_that_lacks_its_last_segments_has_no_gap_after_it_is_copied_again() {
     std::fs::remove_file(last).unwrap();
     world.reopen(false, known);
     let end = world.log.end_offset();
-    assert!(world.log.is_end_unproven());
+    assert!(world.log.integrity.is_end_unproven());
     assert_eq!(world.read_from(0).unwrap(), Vec::from_iter(0..end));
 }
 
@@ -473,7 +480,7 @@ fn lost_transaction_indexes_are_rebuilt_even_without_producer_snapshots() {
             }
             world.reopen(clean, known);
             let case = format!("clean: {clean}, extent known: {knows_extent}, compacted: {is_compacted}");
-            assert_eq!(world.log.listed_aborted(), 1, "{case}");
+            assert_eq!(world.log.segments().listed_aborted(), 1, "{case}");
         }
     }
 }
@@ -490,7 +497,7 @@ fn a_leader_that_lacks_records_appends_after_the_last_one_it_has() {
         .set_len(length - 100)
         .unwrap();
     stopped.world.reopen(true, stopped.known);
-    let from = stopped.world.log.doubtful_from().unwrap();
+    let from = stopped.world.log.integrity.doubtful_from().unwrap();
     stopped.world.log.lead(NOW);
     assert_eq!(stopped.world.first_loss(), None);
     assert_eq!(stopped.world.log.end_offset(), from);
@@ -505,11 +512,11 @@ fn a_compacted_log_that_has_lost_only_its_end_continues_from_there_as_a_leader()
     halve(stopped.logs().last().unwrap());
     stopped.world.reopen(true, stopped.known);
     let log = &stopped.world.log;
-    let from = log.doubtful_from();
+    let from = log.integrity.doubtful_from();
     log.lead(NOW);
     let end = log.end_offset();
     assert_eq!(from, Some(end));
-    assert!(0 < end && end < COUNT && log.doubtful_from().is_none());
+    assert!(0 < end && end < COUNT && log.integrity.doubtful_from().is_none());
     assert_eq!(stopped.world.all_batches(), stopped.whole[..end as usize]);
 }
 
@@ -520,7 +527,7 @@ fn retention_passes_a_hole_only_if_later_records_have_expired() {
     let last_size = stopped.logs().last().unwrap().metadata().unwrap().len() as i64;
     let world = &mut stopped.world;
     world.reopen(true, stopped.known);
-    let hole = world.log.damaged_ranges().remove(0);
+    let hole = world.log.integrity.damaged_ranges().remove(0);
     world.log.set_replicated(true);
     world.set(|settings| settings.retention_bytes = last_size);
     world.log.lead(NOW);
@@ -564,7 +571,7 @@ fn a_leader_epoch_that_seems_to_begin_after_the_log_end_is_found_again() {
         std::fs::write(world.path("leader-epoch-checkpoint"), "0\n2\n0 0\n2 9\n").unwrap();
         world.reopen(clean, known);
         assert_eq!(
-            (world.log.epoch_at(2), world.log.epoch_at(3)),
+            (world.log.epochs.at(2), world.log.epochs.at(3)),
             (Some(0), Some(2)),
             "{clean}"
         );

@@ -97,7 +97,7 @@ fn consumers_of_an_only_replica_get_past_flushed_records_of_which_nothing_is_lef
     world.reopen(false, Known::flushed_to(6, 6));
     world.fill(1);
     assert_eq!(world.read_from(0).unwrap(), [0, 1, 2, 6]);
-    assert!(world.log.has_lost_records());
+    assert!(world.log.integrity.has_lost_records());
 }
 
 #[test]

@@ -50,16 +50,22 @@ fn a_log_whose_creation_a_power_failure_has_interrupted_is_only_unproven() {
     let broker = with_records(0);
     fs::remove_file(broker.path("one/t-0").join(FIRST)).unwrap();
     let (broker, report) = broker.restart_replicated(false);
-    assert_eq!((report.doubtful, log_of(&broker).health()), (vec![], Health::Unproven));
+    assert_eq!(
+        (report.doubtful, log_of(&broker).integrity.health()),
+        (vec![], Health::Unproven)
+    );
 }
 
 #[test]
 fn a_log_stays_unproven_over_restarts_until_it_has_led_or_followed() {
     let (broker, _) = with_records(3).restart_replicated(false);
     let (broker, _) = broker.restart_replicated(true);
-    assert_eq!(log_of(&broker).health(), Health::Unproven);
+    assert_eq!(log_of(&broker).integrity.health(), Health::Unproven);
     log_of(&broker).lead(NOW);
-    assert_eq!(log_of(&broker.restart_replicated(true).0).health(), Health::Whole);
+    assert_eq!(
+        log_of(&broker.restart_replicated(true).0).integrity.health(),
+        Health::Whole
+    );
 }
 
 #[test]
@@ -87,11 +93,11 @@ fn a_segment_that_was_put_back_is_served_by_an_only_replica_and_set_aside_by_oth
 fn a_repair_does_not_begin_on_a_disk_that_is_about_to_refuse_producers() {
     let broker = with_records(3);
     let log = log_of(&broker);
-    let space = log.space().unwrap();
+    let space = log.dir.space().unwrap();
     space.measure(&log.path(), Some(1 << 20));
     assert!(log.begin_repair(0..1, NOW).is_ok());
-    log.count_written((space.free() - space.reserve() - 100) as u64);
-    assert!(log.check_room(crate::log::SpaceUse::NewRecords).is_ok() && log.begin_repair(0..1, NOW).is_err());
+    log.dir.count_written((space.free() - space.reserve() - 100) as u64);
+    assert!(log.dir.check_room(crate::log::SpaceUse::NewRecords).is_ok() && log.begin_repair(0..1, NOW).is_err());
 }
 
 #[test]
@@ -122,7 +128,10 @@ fn a_flipped_bit_in_the_recovery_point_does_not_turn_a_torn_end_into_damage() {
         .unwrap();
     let (broker, _) = broker.restart(false);
     assert_eq!(
-        (log_of(&broker).end_offset(), log_of(&broker).has_lost_records()),
+        (
+            log_of(&broker).end_offset(),
+            log_of(&broker).integrity.has_lost_records()
+        ),
         (2, false)
     );
 }
@@ -190,7 +199,7 @@ fn a_missing_segment_is_found_without_any_checkpoint_and_does_not_make_the_log_s
         },
     );
     assert_eq!(
-        (world.log.damaged_ranges().pop(), world.log.health()),
+        (world.log.integrity.damaged_ranges().pop(), world.log.integrity.health()),
         (Some(1..2), Health::Unproven)
     );
     assert_eq!(world.read_from(2).unwrap(), [2]);
@@ -210,6 +219,7 @@ fn the_log_of_a_transaction_coordinator_remembers_a_power_failure_after_a_clean_
         Log::open(place, world.log.settings(), &options)
             .unwrap()
             .0
+            .integrity
             .power_failed_at()
     };
     assert_eq!([open(true, 1), open(false, 2), open(true, 3)], [None, Some(2), Some(2)]);

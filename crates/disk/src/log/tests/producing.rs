@@ -188,7 +188,7 @@ fn the_last_stable_offset_waits_until_the_transaction_marker_is_replicated() {
     world.append(&transactional(5, 0, 0)).unwrap();
     world.append(&batch(&[NOW], 10)).unwrap();
     assert_eq!((world.log.high_watermark(), world.log.last_stable_offset()), (3, 1));
-    assert!(world.log.has_ongoing_transaction(5, 0));
+    assert!(world.log.writer().producers.has_ongoing_transaction(5, 0));
     let refused = world.append(&produced(5, 0, 1)).unwrap_err();
     assert_eq!(refused.code, ErrorCode::InvalidTxnState);
     let options = AppendOptions {
@@ -200,7 +200,7 @@ fn the_last_stable_offset_waits_until_the_transaction_marker_is_replicated() {
     world.log.advance_high_watermark(4);
     assert_eq!(world.log.last_stable_offset(), 4);
     for round in ["running", "restarted", "crashed"] {
-        let aborted = world.log.aborted_transactions(0, 4).unwrap();
+        let aborted = world.log.segments().aborted_transactions(0, 4).unwrap();
         let aborted: Vec<_> = aborted
             .iter()
             .map(|txn| (txn.producer_id, txn.first_offset, txn.last_offset))
@@ -273,7 +273,7 @@ fn a_hanging_transaction_is_aborted_only_if_its_producer_has_not_continued() {
     );
     let hanging = world.log.producer(5).unwrap().last_offset;
     assert_eq!(end(hanging), Ok(()));
-    assert!(!world.log.has_ongoing_transaction(5, 3));
+    assert!(!world.log.writer().producers.has_ongoing_transaction(5, 3));
     assert_eq!(end(hanging), Err(ErrorCode::InvalidTxnState), "it is over");
 }
 
@@ -478,13 +478,16 @@ fn open_transactions_remain_suspect_after_a_power_failure_until_a_start_has_chec
     let mut world = World::new();
     world.append(&transactional(7, 0, 0)).unwrap();
     world.restart();
-    assert!(!world.log.may_lack_markers());
+    assert!(!world.log.integrity.may_lack_markers());
     world.crash();
     world.restart();
-    assert!(world.log.may_lack_markers(), "the first start did not get to the check");
+    assert!(
+        world.log.integrity.may_lack_markers(),
+        "the first start did not get to the check"
+    );
     world.log.markers_are_complete();
     world.restart();
-    assert!(!world.log.may_lack_markers());
+    assert!(!world.log.integrity.may_lack_markers());
 }
 
 #[test]
@@ -512,6 +515,6 @@ fn old_timestamps_do_not_let_a_live_producer_skip_sequence_numbers_after_compact
     let mut world = World::new();
     world.now += world.settings.producer_id_expiration_ms;
     world.append(&produced(5, 0, 0)).unwrap();
-    world.log.set_cleaned_to(Some(1));
+    world.log.cleaning.set_cleaned_to(Some(1));
     assert!(world.append(&produced(5, 0, 2)).is_err());
 }

@@ -230,11 +230,11 @@ fn an_abort_marker_that_damage_has_hidden_counts_after_the_repair() {
     ] {
         let mut world = with_transactions();
         lose_files(&mut world, lost);
-        assert!(world.log.needs_replay(), "{lost:?}");
+        assert!(world.log.integrity.needs_replay(), "{lost:?}");
         assert!(world.log.replay_producers(NOW).is_err(), "{lost:?}");
         world.expect_repair(&with_transactions());
         assert_eq!(
-            (world.log.listed_aborted(), world.log.last_stable_offset()),
+            (world.log.segments().listed_aborted(), world.log.last_stable_offset()),
             (1, 8),
             "{lost:?}"
         );
@@ -249,7 +249,7 @@ fn only_the_damaged_batch_is_given_up_and_readers_reach_the_end() {
         expected.remove(lost as usize);
         damage_batch(&world, lost);
         world.accept_loss();
-        assert!(world.log.has_lost_records());
+        assert!(world.log.integrity.has_lost_records());
         world.expect_over_restarts(&format!("offset {lost}"), |world| {
             assert_eq!((&world.records(), world.log.end_offset()), (&expected, 6));
         });
@@ -292,7 +292,7 @@ fn a_transaction_that_reaches_into_a_missing_segment_is_not_committed_with_the_n
     lose_files(&mut world, &["00000000000000000002."]);
     world.accept_loss();
     world.expect_over_restarts("given up", |world| {
-        let aborted = world.log.aborted_transactions(0, 8).unwrap();
+        let aborted = world.log.segments().aborted_transactions(0, 8).unwrap();
         assert_eq!(
             Vec::from_iter(aborted.iter().map(|txn| (txn.first_offset, txn.last_offset))),
             [(1, 2)]
@@ -317,7 +317,10 @@ fn an_aborted_transaction_that_is_lost_as_a_whole_does_not_abort_the_one_before_
     world.log.verify(0..5, usize::MAX, false).unwrap();
     world.accept_loss();
     for log in [&world.log, &world.replica().log] {
-        assert_eq!((log.listed_aborted(), log.ongoing_transactions()), (0, vec![]));
+        assert_eq!(
+            (log.segments().listed_aborted(), log.ongoing_transactions()),
+            (0, vec![])
+        );
     }
 }
 
@@ -345,7 +348,7 @@ fn transactions_that_begin_in_a_missing_segment_are_aborted_where_the_other_repl
     repair.finish().unwrap();
     world.log.replay_producers(NOW).unwrap();
     for log in [&world.log, &world.replica().log] {
-        let aborted = log.aborted_transactions(0, Offset::MAX).unwrap();
+        let aborted = log.segments().aborted_transactions(0, Offset::MAX).unwrap();
         let aborted = Vec::from_iter(aborted.iter().map(|txn| (txn.producer_id, txn.first_offset)));
         assert_eq!(aborted, [(6, 1), (7, 2)]);
     }
@@ -357,7 +360,7 @@ fn a_first_segment_that_was_given_up_does_not_delay_retention() {
     let second = fs::File::open(world.path("00000000000000000003.log")).unwrap();
     second.set_modified(std::time::UNIX_EPOCH).unwrap();
     lose_files(&mut world, &["00000000000000000000."]);
-    assert_eq!(world.log.damage_in(0..9), Some(0..3));
+    assert_eq!(world.log.integrity.damage_in(0..9), Some(0..3));
     world.accept_loss();
     world.set(|settings| settings.retention_ms = 1);
     world.log.apply_retention(NOW + 10).unwrap();
@@ -371,7 +374,7 @@ fn a_segment_that_is_put_back_needs_no_other_replica() {
         let path = world.path(&format!("{name}log"));
         let backup = fs::read(&path).unwrap();
         lose_files(&mut world, &[name]);
-        assert!(world.log.is_damaged());
+        assert!(world.log.integrity.is_damaged());
         let known = world.stop_replica();
         fs::write(path, backup).unwrap();
         world.reopen(true, known);
@@ -463,7 +466,7 @@ fn no_deleted_key_returns_from_a_source_that_is_more_or_less_compacted() {
             assert_eq!(world.records(), other.records(), "{case}");
             assert!(!table(&world.records()).contains_key("deleted"), "{case}");
             assert_eq!(
-                (world.log.listed_aborted(), world.log.last_stable_offset()),
+                (world.log.segments().listed_aborted(), world.log.last_stable_offset()),
                 (u64::from(!is_source_purged), 10),
                 "{case}"
             );
@@ -524,6 +527,7 @@ fn a_swap_that_is_interrupted_leaves_all_old_segments_or_all_new_ones() {
         let left = (2..10).filter(|offset| {
             world
                 .log
+                .segments()
                 .header_at(*offset)
                 .is_some_and(|header| header.base_offset == *offset)
         });
@@ -565,19 +569,19 @@ fn a_log_knows_below_which_offset_tombstones_may_have_been_removed() {
     let repaired = world.replica();
     world.roll_and_clean();
     assert_eq!(
-        [&world, &repaired].map(|world| world.log.purged_below()),
+        [&world, &repaired].map(|world| world.log.cleaning.purged_below()),
         [0, 0],
         "only a value is gone"
     );
     purge(&mut world);
-    assert_eq!(world.log.purged_below(), 2);
+    assert_eq!(world.log.cleaning.purged_below(), 2);
     damage_batch(&repaired, 0);
     repaired.repair_from(&world, IN_SYNC).unwrap();
     assert_eq!(
-        [world.replica(), repaired].map(|copy| copy.log.purged_below()),
+        [world.replica(), repaired].map(|copy| copy.log.cleaning.purged_below()),
         [3, 3],
         "a copied gap may have had one"
     );
     world.restart();
-    assert_eq!(world.log.purged_below(), 4, "a start assumes the worst");
+    assert_eq!(world.log.cleaning.purged_below(), 4, "a start assumes the worst");
 }

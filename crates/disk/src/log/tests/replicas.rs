@@ -44,9 +44,9 @@ impl World {
 
     /// The first offset that is doubtful or damaged, or awaits a replay.
     pub fn first_loss(&self) -> Option<Offset> {
-        let integrity = self.log.manifest.lock().integrity.clone();
+        let integrity = self.log.integrity.manifest().integrity.clone();
         let damaged = integrity.damaged.first().map(|range| range.start);
-        [self.log.doubtful_from(), damaged, integrity.replay_from]
+        [self.log.integrity.doubtful_from(), damaged, integrity.replay_from]
             .into_iter()
             .flatten()
             .min()
@@ -77,7 +77,7 @@ impl World {
 
     /// Without another replica, the damaged records are given up.
     fn mend_segments(&self, other: Option<(&World, RepairSource)>) -> io::Result<()> {
-        while let Some(damaged) = self.log.damage_in(0..Offset::MAX) {
+        while let Some(damaged) = self.log.integrity.damage_in(0..Offset::MAX) {
             let mut repair = self.log.begin_repair(damaged.start..damaged.start + 1, self.now)?;
             while let Some(next) = repair.rest().next() {
                 if repair.take_own(other.is_some())? {
@@ -87,14 +87,18 @@ impl World {
                     Some((other, source)) if repair.take(&other.serve(next), source)? => {}
                     Some(_) => return Err(no_source(next)),
                     None => repair.give_up(
-                        self.log.damage_in(next..next + 1).ok_or_else(|| no_source(next))?.end,
+                        self.log
+                            .integrity
+                            .damage_in(next..next + 1)
+                            .ok_or_else(|| no_source(next))?
+                            .end,
                         Offset::MAX,
                     )?,
                 }
                 assert!(repair.rest().start > next);
             }
             repair.finish()?;
-            assert_eq!(self.log.damage_in(0..damaged.start + 1), None);
+            assert_eq!(self.log.integrity.damage_in(0..damaged.start + 1), None);
         }
         self.log.replay_producers(self.now)
     }
@@ -103,7 +107,7 @@ impl World {
     #[track_caller]
     pub fn expect_damage(&self, offsets: Range<Offset>) {
         assert_eq!(
-            (self.log.damaged_ranges(), self.log.doubtful_from()),
+            (self.log.integrity.damaged_ranges(), self.log.integrity.doubtful_from()),
             (vec![offsets.clone()], None)
         );
         for offset in offsets.chain([self.log.log_start()]) {
@@ -113,7 +117,7 @@ impl World {
 
     #[track_caller]
     pub fn expect_repair(&mut self, intact: &World) {
-        assert!(self.log.needs_repair());
+        assert!(self.log.integrity.needs_repair());
         self.repair_from(intact, IN_SYNC).unwrap();
         self.expect_same_as(intact, "repaired");
     }
@@ -127,9 +131,12 @@ impl World {
             let epochs = Vec::from_iter(
                 batches(&all)
                     .map(|batch| batch.header.last_offset())
-                    .map(|last| (last, log.epoch_at(last))),
+                    .map(|last| (last, log.epochs.at(last))),
             );
-            let aborted = log.aborted_transactions(log.log_start(), Offset::MAX).unwrap();
+            let aborted = log
+                .segments()
+                .aborted_transactions(log.log_start(), Offset::MAX)
+                .unwrap();
             (
                 log.log_start()..log.end_offset(),
                 epochs,

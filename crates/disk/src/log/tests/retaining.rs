@@ -120,7 +120,7 @@ fn a_flush_is_not_disturbed_by_files_that_are_removed_meanwhile() {
     let mut world = World::small_segments();
     world.fill(20);
     let before = world.log.segments();
-    world.log.close_idle_files();
+    world.log.segments().close_files();
     world.set(|settings| settings.retention_ms = 0);
     world.log.apply_retention(world.now + 1).unwrap();
     world.log.delete_expired_files(world.now + 100_000).unwrap();
@@ -128,7 +128,7 @@ fn a_flush_is_not_disturbed_by_files_that_are_removed_meanwhile() {
     // A missing file of a current segment is an error.
     let segments = world.log.segments();
     world.fill(1);
-    world.log.close_idle_files();
+    world.log.segments().close_files();
     std::fs::remove_file(world.path("00000000000000000020.log")).unwrap();
     assert!(world.log.flush_segments(&segments, (20, 21), false).is_err());
 }
@@ -182,8 +182,12 @@ fn the_stored_log_start_offset_of_another_partition_deletes_nothing() {
             ..Known::flushed_to(9, 9)
         };
         world.reopen(false, known);
-        assert_eq!((world.log.log_start(), world.log.doubtful_from()), expected, "{case}");
-        assert!(!world.log.needs_repair(), "{case}");
+        assert_eq!(
+            (world.log.log_start(), world.log.integrity.doubtful_from()),
+            expected,
+            "{case}"
+        );
+        assert!(!world.log.integrity.needs_repair(), "{case}");
     }
 }
 
@@ -199,7 +203,11 @@ fn deleted_records_do_not_count_as_flushed() {
 fn a_stored_log_start_offset_that_the_leader_epochs_contradict_deletes_nothing() {
     let mut world = World::new();
     world.fill(9);
-    start::note(&world.log.folder, &world.log.place, start::StoredStart::new(5, None, 5)).unwrap();
+    world
+        .log
+        .folder
+        .note_start(start::StoredStart::new(5, None, 5))
+        .unwrap();
     world.crash();
     assert_eq!(world.log.log_start(), 0);
 }

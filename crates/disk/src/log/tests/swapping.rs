@@ -176,7 +176,7 @@ fn clean_all(broker: &Broker) -> Vec<String> {
 fn the_dirtiest_log_is_compacted_first_and_never_twice_at_the_same_time() {
     let broker = tables();
     let half_clean = broker.dirs.get("t", 0).unwrap();
-    half_clean.set_cleaned_to(Some(10));
+    half_clean.cleaning.set_cleaned_to(Some(10));
     let first = broker.dirs.grab_dirtiest(&broker.dirs.cleanable(NOW), NOW).unwrap();
     let second = broker.dirs.grab_dirtiest(&broker.dirs.cleanable(NOW), NOW).unwrap();
     assert_eq!((&**first.name(), &**second.name()), ("t-1", "t-0"));
@@ -187,7 +187,7 @@ fn the_dirtiest_log_is_compacted_first_and_never_twice_at_the_same_time() {
     drop((first, second));
     assert_eq!(clean_all(&broker), ["t-1", "t-0"]);
     assert!(clean_all(&broker).is_empty());
-    half_clean.set_cleaned_to(Some(10));
+    half_clean.cleaning.set_cleaned_to(Some(10));
     half_clean.set_settings(table(1.0));
     assert!(clean_all(&broker).is_empty(), "not dirty enough any more");
     half_clean.set_settings(Arc::default());
@@ -212,7 +212,7 @@ fn a_log_that_cannot_be_cleaned_does_not_hold_up_the_others() {
     let mut bytes = std::fs::read(&path).unwrap();
     bytes[100] ^= 1;
     std::fs::write(&path, bytes).unwrap();
-    broker.dirs.get("t", 1).unwrap().set_cleaned_to(Some(10));
+    broker.dirs.get("t", 1).unwrap().cleaning.set_cleaned_to(Some(10));
     let damaged = broker.dirs.grab_dirtiest(&broker.dirs.cleanable(NOW), NOW).unwrap();
     assert!(matches!(
         damaged.clean(&LIMITS, &Free, NOW),
@@ -240,7 +240,12 @@ fn the_cleaner_checkpoint_follows_a_log_when_it_is_moved_or_deleted() {
     );
     let (broker, report) = broker.restart(true);
     assert!(report.warnings.is_empty(), "{:?}", report.warnings);
-    let cleaned = |broker: &Broker, partition| broker.dirs.get("t", partition).and_then(|log| log.cleaned_to());
+    let cleaned = |broker: &Broker, partition| {
+        broker
+            .dirs
+            .get("t", partition)
+            .and_then(|log| log.cleaning.cleaned_to())
+    };
     assert_eq!(cleaned(&broker, 0), Some(20));
     broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
     broker.copy();
@@ -259,7 +264,7 @@ fn the_cleaner_checkpoint_follows_a_log_when_it_is_moved_or_deleted() {
             .dirs
             .get_or_create(("t", partition), TOPIC_ID, choice, table(0.1), NOW);
         assert_eq!(
-            (made.unwrap().cleaned_to(), written(&broker, "two", partition)),
+            (made.unwrap().cleaning.cleaned_to(), written(&broker, "two", partition)),
             (None, None)
         );
     }
@@ -271,7 +276,7 @@ fn the_cleaner_checkpoint_follows_a_log_when_it_is_moved_or_deleted() {
 fn a_log_is_not_compacted_while_it_moves_to_another_log_dir() {
     let broker = tables();
     let log = broker.dirs.get("t", 0).unwrap();
-    log.set_cleaned_to(Some(0));
+    log.cleaning.set_cleaned_to(Some(0));
     let names = |broker: &Broker| {
         let dirty: Vec<_> =
             std::iter::from_fn(|| broker.dirs.grab_dirtiest(&broker.dirs.cleanable(NOW), NOW)).collect();

@@ -31,7 +31,7 @@ fn local_retention_removes_only_what_is_copied_and_keeps_the_log_start() {
         assert_eq!((world.log.log_start(), world.log.local_start()), (1, local_start));
         assert!(matches!(world.read_from(0), Err(ReadError::OutOfRange { .. })));
         assert!(matches!(world.read_from(1), Err(ReadError::Tiered)));
-        assert_eq!(world.log.epoch_at(1), Some(0));
+        assert_eq!(world.log.epochs.at(1), Some(0));
     }
 }
 
@@ -41,7 +41,11 @@ fn a_truncation_into_the_tier_does_not_move_the_log_start() {
     world.fill(30);
     world.log.truncate_to(offload(&world) - 1, NOW).unwrap();
     assert_eq!(
-        [world.log.log_start(), world.log.copied_end(), world.log.end_offset()],
+        [
+            world.log.log_start(),
+            world.log.offsets.copied_end(),
+            world.log.end_offset()
+        ],
         [0; 3]
     );
 }
@@ -75,7 +79,10 @@ fn a_replica_that_begins_after_the_tier_knows_the_transactions_that_are_open_the
         .log
         .append(&marker(7, 0, false), &AppendOptions::coordinator(0), NOW)
         .unwrap();
-    assert_eq!(follower.log.aborted_transactions(0, 1).unwrap()[0].first_offset, 0);
+    assert_eq!(
+        follower.log.segments().aborted_transactions(0, 1).unwrap()[0].first_offset,
+        0
+    );
 }
 
 #[test]

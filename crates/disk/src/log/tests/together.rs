@@ -60,7 +60,7 @@ fn concurrent_readers_see_whole_batches_in_order() {
             while !done.load(Ordering::Acquire) {
                 world.log.apply_retention(NOW).unwrap();
                 world.log.delete_expired_files(i64::MAX).unwrap();
-                world.log.close_idle_files();
+                world.log.segments().close_files();
                 world.log.flush(world.log.end_offset(), NOW).unwrap();
             }
         });

@@ -22,7 +22,7 @@ impl DiskWaits {
         let writer = || Writer::Producer {
             client_id: cx.client_id.as_deref().unwrap_or_default(),
         };
-        if let Some(hold) = partition.state().log.hold(bytes, writer) {
+        if let Some(hold) = partition.state().log.dir.hold(bytes, writer) {
             self.holds.push(hold);
         }
     }

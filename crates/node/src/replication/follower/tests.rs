@@ -292,7 +292,7 @@ fn records_that_a_leader_appends_after_a_lost_log_end_do_not_count_as_lost() {
             partition.compare_with(follower, &FIRST_FETCH);
         }
         assert_eq!(
-            (partition.log().doubtful_from(), partition.log().end_offset()),
+            (partition.log().integrity.doubtful_from(), partition.log().end_offset()),
             (None, 10)
         );
     }
@@ -408,7 +408,11 @@ fn a_follower_gives_up_no_records_for_a_leader_that_lacks_some() {
             ..response(record_at(5), 6, 0)
         };
         append(&partition, 1, &fetched, Timestamp::MAX).unwrap();
-        let first = partition.log().header_at(0).filter(|header| header.base_offset == 0);
+        let first = partition
+            .log()
+            .segments()
+            .header_at(0)
+            .filter(|header| header.base_offset == 0);
         assert_eq!(first.iter().count(), kept, "{case}");
     }
 }
@@ -813,7 +817,10 @@ fn verification_does_not_skip_records_after_a_raised_base_offset() {
         log.append_as_follower(&record_of_epoch(offset, 0), 0, 0).unwrap();
     }
     let verified = partition.check(0..100, u32::MAX).unwrap();
-    assert_eq!((verified.next_offset, log.damage_in(0..100)), (10, Some(9..10)));
+    assert_eq!(
+        (verified.next_offset, log.integrity.damage_in(0..100)),
+        (10, Some(9..10))
+    );
 }
 
 #[test]
@@ -829,6 +836,6 @@ fn a_follower_that_is_elected_during_its_repair_knows_that_its_last_batch_is_dam
         ..follows_with(Uuid::ONE, vec![OWN])
     });
     let log = partition.log();
-    assert_eq!((log.damage_in(0..10), log.end_offset()), (Some(9..10), 10));
+    assert_eq!((log.integrity.damage_in(0..10), log.end_offset()), (Some(9..10), 10));
     assert!(log.read(9, 1, true, 10).is_err_and(|error| error.is_damage()));
 }

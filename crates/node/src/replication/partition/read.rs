@@ -58,7 +58,7 @@ impl Partition {
             )?
         {
             // The start may have rebuilt the leader epochs without the missing batches.
-            if log.needs_replay() && log.damage_in(diverging.end_offset - 1..end).is_some() {
+            if log.integrity.needs_replay() && log.integrity.damage_in(diverging.end_offset - 1..end).is_some() {
                 return Err(ErrorCode::KafkaStorageError);
             }
             answer.diverging_epoch = diverging;
@@ -187,7 +187,7 @@ impl Partition {
             self.check_role(role)?;
             // A follower also cuts its log within one leader epoch, and a repair may just have replaced segments.
             if (!role.leads && reading.upto.offset_in(log) < upto)
-                || (log.needs_replay() && is_switched_on(Rule::AwaitRepair))
+                || (log.integrity.needs_replay() && is_switched_on(Rule::AwaitRepair))
             {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }

@@ -384,9 +384,9 @@ async fn a_complete_copy_replaces_its_lost_log_but_is_not_elected_before_it_has_
     let broker = Broker::start(&folder, &[("two", TWO)], TWO);
     assert_eq!(broker.placed().await, [directory::LOST]);
     let log = broker.replica_manager.dirs.get("t", 0).unwrap();
-    assert_eq!((log.end_offset(), log.doubtful_from()), (1, Some(1)));
+    assert_eq!((log.end_offset(), log.integrity.doubtful_from()), (1, Some(1)));
     assert_eq!(
-        log.missing_until(),
+        log.integrity.missing_until(),
         Some(i64::MAX),
         "as a last leader, it waits for the others"
     );

@@ -22,8 +22,8 @@ pub use usage::{Saturation, Writer};
 
 use crate::log::dirs::activity::Access;
 use crate::log::dirs::dir::Dir;
+use crate::log::dirs::handle::DirHandle;
 use crate::log::dirs::{HostedLog, LogDirs};
-use crate::log::replica::Log;
 use crate::log::tail::Tail;
 use crate::storage::segment::Segment;
 use backlog::{Backlog, Piece};
@@ -166,14 +166,14 @@ impl Unreported {
     }
 }
 
-impl Log {
+impl DirHandle {
     /// Call this after an append of `bytes`. The writer should wait for the result before it appends again.
     pub fn hold<'a>(&self, bytes: usize, writer: impl FnOnce() -> Writer<'a>) -> Option<Hold> {
         let writeback = self
             .writeback()
             .filter(|dir| dir.is_saturated.load(Relaxed) && bytes > 0)?;
         let (writer, now) = (writer(), Instant::now());
-        let turn = writeback.change(|backlog| backlog.admit(self.topic(), writer, bytes as u64, now))?;
+        let turn = writeback.change(|backlog| backlog.admit(&self.topic, writer, bytes as u64, now))?;
         writeback.changed.notify_one();
         let deadline = now + MAX_HOLD;
         Some(Hold { turn, deadline })
@@ -198,6 +198,6 @@ impl Log {
 
     /// `None` for the metadata log, which is always flushed.
     fn writeback(&self) -> Option<&Writeback> {
-        Some(&self.place.kept.as_ref()?.writeback)
+        Some(&self.kept.as_ref()?.writeback)
     }
 }

@@ -4,7 +4,7 @@
 use crate::log::epochs::Epochs;
 use crate::log::recovery::open::{EpochSource, LogOpener, first_offset};
 use crate::log::recovery::recover;
-use crate::log::replica::header_at;
+use crate::log::segments::header_at;
 use crate::storage::epoch_checkpoint::EpochEntry;
 use crate::storage::segment::Segment;
 use ottla_records::header::BatchHeader;

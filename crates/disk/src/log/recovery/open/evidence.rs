@@ -6,9 +6,8 @@ use crate::log::recovery::inventory::{Inventory, remove_indexes};
 use crate::log::recovery::open::LogOpener;
 use crate::log::recovery::options::TopicIdCheck;
 use crate::log::recovery::verdict::{self, Evidence, SegmentScan, SegmentState};
-use crate::log::replica::segment_of;
-use crate::log::start;
-use crate::storage::replace::{rename_if_there, sync_folder};
+use crate::log::segments::segment_of;
+use crate::storage::replace::rename_if_there;
 use crate::storage::scan::LARGE_WINDOW;
 use crate::storage::segment::{Segment, SegmentError};
 use crate::storage::{folder, limits, partition_metadata};
@@ -104,12 +103,12 @@ impl LogOpener<'_> {
         }
         let path = self.folder.named(folder::METADATA);
         match partition_metadata::read(&path)? {
-            partition_metadata::MetadataContent::TopicId(id) if id == self.place.topic_id => Ok(true),
+            partition_metadata::MetadataContent::TopicId(id) if id == self.folder.topic_id => Ok(true),
             partition_metadata::MetadataContent::TopicId(id) => Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                format!("the folder belongs to topic id {id}, not to {}", self.place.topic_id),
+                format!("the folder belongs to topic id {id}, not to {}", self.folder.topic_id),
             )),
-            _ if is_new => partition_metadata::write(&path, self.place.topic_id).map(|()| true),
+            _ if is_new => partition_metadata::write(&path, self.folder.topic_id).map(|()| true),
             _ => Ok(false),
         }
     }
@@ -247,10 +246,10 @@ impl LogOpener<'_> {
             self.warn(
                 "partition.metadata was missing or unreadable, or the folder has files of another partition".into(),
             );
-            partition_metadata::write(&self.folder.named(folder::METADATA), self.place.topic_id)?;
+            partition_metadata::write(&self.folder.named(folder::METADATA), self.folder.topic_id)?;
         }
         if self.start_file.is_foreign() {
-            start::keep(self.folder, self.place, self.log_start)?;
+            self.folder.keep_start(self.log_start)?;
         }
         let mut superseded = evidence
             .segments
@@ -271,7 +270,7 @@ impl LogOpener<'_> {
             &self.folder.file(base, folder::LOG),
             &self.folder.file(base, folder::STRAY),
         )?;
-        sync_folder(&self.place.folder)
+        self.folder.sync()
     }
 
     /// Marks a replicated log as doubtful from a batch on whose header cannot be right.
@@ -289,8 +288,7 @@ impl LogOpener<'_> {
 
     pub(super) fn store_manifest(&mut self) -> io::Result<()> {
         if self.manifest != self.stored_manifest && !self.settings.is_metadata_log {
-            self.manifest
-                .store(Some(&self.stored_manifest), self.folder, self.place)?;
+            self.manifest.store(Some(&self.stored_manifest), self.folder)?;
             self.stored_manifest.clone_from(&self.manifest);
         }
         Ok(())

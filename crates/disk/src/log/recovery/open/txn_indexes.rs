@@ -6,7 +6,6 @@ use crate::log::producers::Producers;
 use crate::log::recovery::inventory::Inventory;
 use crate::log::recovery::open::LogOpener;
 use crate::log::recovery::recover::Replay;
-use crate::storage::replace::sync_folder;
 use crate::storage::segment::Segment;
 use ottla_types::Offset;
 use ottla_types::rules::{Rule, is_switched_on};
@@ -89,7 +88,7 @@ impl LogOpener<'_> {
         if untrusted.is_empty() {
             Ok(())
         } else {
-            sync_folder(&self.place.folder)
+            self.folder.sync()
         }
     }
 }
