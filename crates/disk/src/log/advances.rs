@@ -1,4 +1,5 @@
-//! Makes records older when a test advances the clock. Retention and compaction read their ages through `DirHandle::advances`.
+//! Makes records older when a test advances the clock. Retention and compaction read their ages through
+//! `DirHandle::advances`.
 
 use crate::log::dirs::LogDirs;
 use crate::log::replica::Log;
@@ -14,7 +15,8 @@ impl LogDirs {
     }
 }
 
-/// The advances since the last write to a segment. The time of its file tells that, because clients choose timestamps freely.
+/// The advances since the last write to a segment. The time of its file tells that, because clients choose timestamps
+/// freely.
 pub(super) fn advanced_ms(advances: &ClockAdvances, segment: &Segment) -> i64 {
     if advances.iter().next().is_none() {
         return 0;

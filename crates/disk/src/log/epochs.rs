@@ -55,9 +55,9 @@ impl EpochCache {
         header.leader_epoch != -1 && listed.is_some_and(|listed| listed != header.leader_epoch)
     }
 
-    /// Notes an epoch that has no batch yet. The first epoch of a new log is written to the file at once. Later ones are
-    /// written with their first batch: an epoch without batches means nothing after a restart, and a broker with many
-    /// idle logs starts faster.
+    /// Notes an epoch that has no batch yet. The first epoch of a new log is written to the file at once. Later ones
+    /// are written with their first batch: an epoch without batches means nothing after a restart, and a broker with
+    /// many idle logs starts faster.
     pub(crate) fn begin(&self, folder: &LogFolder, epoch: LeaderEpoch, start: Offset) {
         let mut epochs = self.epochs.write();
         let is_new = epochs.latest().is_none();

@@ -69,8 +69,8 @@ impl LogFolder {
         self.sync()
     }
 
-    /// Flushes the producer snapshot at a new local start, because it cannot be rebuilt once the earlier segments are gone.
-    /// `flush` misses that snapshot if it has flushed the previous segment before the roll.
+    /// Flushes the producer snapshot at a new local start, because it cannot be rebuilt once the earlier segments are
+    /// gone. `flush` misses that snapshot if it has flushed the previous segment before the roll.
     pub(super) fn flush_boundary(&self, log_start: Offset, local_start: Offset) -> io::Result<()> {
         if log_start < local_start {
             replace::sync_file(&self.file(local_start, folder::SNAPSHOT))?;

@@ -9,7 +9,8 @@ pub struct LogOffsets {
     /// A log start offset that is known to survive a power failure, and to be in Kafka's checkpoint.
     kept_start: AtomicI64,
     local_start: AtomicI64,
-    /// This is not stored. So after a start or a move, retention waits until the broker has learned of the copies again.
+    /// This is not stored. So after a start or a move, retention waits until the broker has learned of the copies
+    /// again.
     copied_end: AtomicI64,
     high_watermark: AtomicI64,
     /// First offset of the earliest transaction that is open or whose marker is not below the high watermark;

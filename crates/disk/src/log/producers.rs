@@ -289,7 +289,8 @@ impl Producers {
         })
     }
 
-    /// For restored batches. An emptied marker counts as a commit, which would expose the records of an aborted transaction.
+    /// For restored batches. An emptied marker counts as a commit, which would expose the records of an aborted
+    /// transaction.
     pub fn check_outcome(&self, header: &BatchHeader) -> Result<(), Rejection> {
         let known = self.get(header.producer_id);
         match known.and_then(|known| known.txn_first_offset) {

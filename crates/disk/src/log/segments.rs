@@ -8,8 +8,8 @@ use std::io;
 use std::ops::{Deref, Range};
 use std::sync::Arc;
 
-/// The segments of a log at one moment: never empty, and sorted by base offset. The last one is active. A change creates
-/// a new list, so readers can keep theirs.
+/// The segments of a log at one moment: never empty, and sorted by base offset. The last one is active. A change
+/// creates a new list, so readers can keep theirs.
 #[derive(Clone)]
 pub struct Segments(Arc<[Arc<Segment>]>);
 

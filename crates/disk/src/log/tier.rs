@@ -86,8 +86,9 @@ impl Log {
         self.offsets.local_start()
     }
 
-    /// Notes that the records below `end` are in remote storage, so that retention may remove them here. `last_epoch` is
-    /// the leader epoch of the last copied record. If the log has another one there, it was truncated, and nothing changes.
+    /// Notes that the records below `end` are in remote storage, so that retention may remove them here. `last_epoch`
+    /// is the leader epoch of the last copied record. If the log has another one there, it was truncated, and nothing
+    /// changes.
     pub fn set_copied_end(&self, end: Offset, last_epoch: Option<LeaderEpoch>) {
         if end != self.offsets.copied_end() {
             let _writer = self.writer();
@@ -189,8 +190,8 @@ impl Log {
         true
     }
 
-    /// Verifies a segment for its upload, and builds new indexes for it. The local indexes have no checksum, and a damaged
-    /// index in remote storage would never be repaired.
+    /// Verifies a segment for its upload, and builds new indexes for it. The local indexes have no checksum, and a
+    /// damaged index in remote storage would never be repaired.
     pub fn prepare_copy(&self, offsets: Range<Offset>, now: Timestamp) -> Result<ClosedSegment, ReadError> {
         // Otherwise a power failure could give the offsets of the copy to other records.
         self.flush(offsets.end, now).map_err(|_| has_changed())?;
@@ -288,8 +289,8 @@ impl Log {
         Ok(())
     }
 
-    /// Moves an empty log to the end of the boundary. If the broker crashes before the new local start is stored, recovery
-    /// ends the log at the gap before the new segment, so the log is empty again.
+    /// Moves an empty log to the end of the boundary. If the broker crashes before the new local start is stored,
+    /// recovery ends the log at the gap before the new segment, so the log is empty again.
     fn skip_tier(&self, writer: &mut Writer, boundary: &TierBoundary, now: Timestamp) -> io::Result<()> {
         let Range { start, end } = boundary.offsets;
         let mut epochs = Epochs::new(boundary.epochs.clone());

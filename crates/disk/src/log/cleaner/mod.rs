@@ -466,8 +466,8 @@ fn write_batch(
     Ok(())
 }
 
-/// The last committed batch of each remembered producer. Compaction keeps it, so that the producer state can be rebuilt from
-/// the log, also after a truncation.
+/// The last committed batch of each remembered producer. Compaction keeps it, so that the producer state can be rebuilt
+/// from the log, also after a truncation.
 fn last_batches(producers: &Producers, high_watermark: Offset) -> HashMap<ProducerId, LastBatch> {
     let last = |producer: &Producer| {
         let committed = producer

@@ -42,8 +42,8 @@ impl Default for CleanerState {
 }
 
 impl CleanerState {
-    /// Tombstones and markers may have been removed below this offset, here or on the replica that was copied. This is not
-    /// stored, so a start assumes it of all records of a compacted log.
+    /// Tombstones and markers may have been removed below this offset, here or on the replica that was copied. This is
+    /// not stored, so a start assumes it of all records of a compacted log.
     pub fn purged_below(&self) -> Offset {
         self.purged_below.load(Ordering::Acquire)
     }

@@ -33,8 +33,8 @@ impl Log {
             let Some(place) = place.filter(|_| self.usable().is_ok() && !self.integrity.needs_repair()) else {
                 return self.guarded(cleaned.discard()).map(|()| false);
             };
-            // Everything that needs a new file descriptor comes first. If there is none left, the log stays online, so the
-            // swap must not have begun: the next start would finish it, although later rounds have overtaken it.
+            // Everything that needs a new file descriptor comes first. If there is none left, the log stays online, so
+            // the swap must not have begun: the next start would finish it, although later rounds have overtaken it.
             let announce = |manifest: &mut Manifest| manifest.announce_swap(&segments, &place, &cleaned);
             let prepared = replace::open(&self.path()).and_then(|folder| {
                 self.integrity.update(&self.folder, announce)?;

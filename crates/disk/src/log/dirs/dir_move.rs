@@ -191,7 +191,8 @@ impl LogDirs {
         }
         // DeleteRecords may have removed records that were copied before.
         copy.advance_log_start(log.log_start())?;
-        // The copy also gets the leader epochs without batches. They are flushed, which is slow, but they seldom change.
+        // The copy also gets the leader epochs without batches. They are flushed, which is slow, but they seldom
+        // change.
         let epochs = log.epochs.read().clone();
         if *copy.epochs.read() != epochs {
             copy.guarded(copy.epochs.change(&copy.folder, true, |own| *own = epochs))?;

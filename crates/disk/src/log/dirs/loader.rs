@@ -271,8 +271,8 @@ impl Checkpoints {
             roster,
         };
         if stop.clean && checkpoints.roster.state == DirState::Running && has_manifests(dir)? {
-            // Kafka has not written the marker of the clean stop, because it would have removed the manifests. So a backup
-            // of a running broker was copied over the files of a stopped one.
+            // Kafka has not written the marker of the clean stop, because it would have removed the manifests. So a
+            // backup of a running broker was copied over the files of a stopped one.
             dir.note_backup();
         }
         checkpoints.repair_recovery_points(dir, warnings);
@@ -376,9 +376,9 @@ impl LogDirs {
         report
     }
 
-    /// Marks a folder as replaced if its only replica has moved to a log dir that is now offline. The move may have failed
-    /// to write that mark. A folder that an administrator has rescued from the offline dir gets no mark, because the
-    /// checkpoints of its new dir do not list it yet.
+    /// Marks a folder as replaced if its only replica has moved to a log dir that is now offline. The move may have
+    /// failed to write that mark. A folder that an administrator has rescued from the offline dir gets no mark, because
+    /// the checkpoints of its new dir do not list it yet.
     fn restore_mark(&self, folder: &mut FoundFolder, catalogue: &dyn Catalogue) {
         let (topic, partition) = (&folder.topic, folder.partition);
         let is_unusable = |id: Uuid| !self.dirs.iter().any(|dir| dir.is_online() && dir.id() == Some(id));
@@ -622,7 +622,8 @@ impl LogDirs {
         }
     }
 
-    /// Adds a log to the table. If its partition already has one, only one stays, and this returns the winner and the loser.
+    /// Adds a log to the table. If its partition already has one, only one stays, and this returns the winner and the
+    /// loser.
     fn adopt(
         &self,
         hosted: HostedLog,
@@ -650,7 +651,8 @@ impl LogDirs {
         Some((winner, loser))
     }
 
-    /// Flushes the winner, and then sets the loser aside. Before the flush, the loser may have the only durable records.
+    /// Flushes the winner, and then sets the loser aside. Before the flush, the loser may have the only durable
+    /// records.
     fn give_up(&self, loser: &HostedLog, winner: &HostedLog, report: &mut LoadReport, now: Timestamp) {
         let name = loser.log.path().display().to_string();
         report.found_twice.push((loser.log.topic_id(), loser.log.partition()));

@@ -1,7 +1,7 @@
 //! When each periodic task must next visit each log of a log dir, so that idle logs are not visited.
 //!
-//! A log that changes becomes due for all tasks (`DirHandle::note_change`). A task takes the logs that are due, does its
-//! work, and says when each is due again if it does not change. A visit that comes too early does no harm.
+//! A log that changes becomes due for all tasks (`DirHandle::note_change`). A task takes the logs that are due, does
+//! its work, and says when each is due again if it does not change. A visit that comes too early does no harm.
 //!
 //! The times of a task are a plain array. That needs less memory than a priority queue, and is searched quickly.
 

@@ -1,5 +1,5 @@
-//! Chooses which of two folders of one partition stays. A crash during a move, or a disk that is put back, can leave two.
-//! This file does no I/O: `loader.rs` gathers the facts.
+//! Chooses which of two folders of one partition stays. A crash during a move, or a disk that is put back, can leave
+//! two. This file does no I/O: `loader.rs` gathers the facts.
 
 use crate::log::decision_table::{Table, table};
 use Survivor::{First, Second};

@@ -341,8 +341,8 @@ impl OwnExtent {
         self.row.cell(END).store(extent.end, Ordering::Release);
     }
 
-    /// Sets the least that the log has, both now and once the `new` segments have replaced the `old` ones. The new ones may
-    /// be larger, because tombstones get a delete horizon.
+    /// Sets the least that the log has, both now and once the `new` segments have replaced the `old` ones. The new ones
+    /// may be larger, because tombstones get a delete horizon.
     pub(crate) fn expect_swap(&self, current: Extent, old: &[Arc<Segment>], new: &[CleanedSegment]) {
         let bytes = current.bytes - bytes_of(old) + new.iter().map(CleanedSegment::size).sum::<u64>();
         let aborted = current.aborted - aborted_of(old) + new.iter().map(CleanedSegment::aborted).sum::<u64>();

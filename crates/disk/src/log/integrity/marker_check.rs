@@ -49,8 +49,8 @@ impl Log {
             .force(&self.folder, |manifest| manifest.may_lack_markers = false);
     }
 
-    /// Makes the transactions that are open now refuse records and markers, until this is called with `false`. Otherwise
-    /// the next transaction of their producers could join one whose marker was lost, or decide it.
+    /// Makes the transactions that are open now refuse records and markers, until this is called with `false`.
+    /// Otherwise the next transaction of their producers could join one whose marker was lost, or decide it.
     pub fn hold_transactions(&self, holds: bool) {
         self.held.set(if holds { self.end_offset() } else { NOTHING_HELD });
     }

@@ -69,8 +69,8 @@ impl IntegrityState {
         self.has_lost_records.load(Ordering::Acquire)
     }
 
-    /// When this log was last opened after a power failure, in which all replicas may have lost the same unflushed records.
-    /// Known only for the logs of transaction coordinators.
+    /// When this log was last opened after a power failure, in which all replicas may have lost the same unflushed
+    /// records. Known only for the logs of transaction coordinators.
     pub fn power_failed_at(&self) -> Option<Timestamp> {
         self.manifest.lock().power_failed_at
     }

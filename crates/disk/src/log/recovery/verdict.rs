@@ -1,7 +1,8 @@
 //! Decides what a log has lost while its broker was down. This file does no I/O: `open/evidence.rs` gathers the
 //! evidence, and stores the verdict before any segment changes.
 //!
-//! The decisions are the two tables in `tables.rs`. This file derives their facts, and turns their outcomes into offsets.
+//! The decisions are the two tables in `tables.rs`. This file derives their facts, and turns their outcomes into
+//! offsets.
 
 mod tables;
 

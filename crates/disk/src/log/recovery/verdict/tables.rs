@@ -83,7 +83,8 @@ pub(super) enum Scan {
     EndsLog,
 }
 
-/// What a segment has lost, besides its damaged batches. Only another replica can tell whether suspect offsets are lost.
+/// What a segment has lost, besides its damaged batches. Only another replica can tell whether suspect offsets are
+/// lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Loss {
     Nothing,
