@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use support::client::produce_request;
-use support::combined::eventually;
 use support::embedded::{Controlled, commit, coordinator, read, record, write};
 use support::transactional::Producer;
+use support::waiting::wait_for_value;
 
 /// Less than the smallest allocation for each reset of a long period.
 const SLACK_BYTES: usize = 1_500;
@@ -74,7 +74,7 @@ fn resets_and_dropped_clusters_leak_nothing() {
             .into_iter()
             .for_each(|brokers| use_and_reset(&start(brokers), true));
         // A thread is listed for a moment after its end.
-        eventually(|| (count("task") == threads).then_some(()));
+        wait_for_value(|| count("task"), threads);
     });
     assert_eq!(PANICS.load(Relaxed), 0);
 }

@@ -1,10 +1,11 @@
 //! Small requests with very large responses, from many clients at the same time.
 
 use crate::support::client::{Client, fetch_request};
+use crate::support::waiting::wait_for;
 use crate::support::{Start, TestFolder};
 use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_messages::fetch_response::FetchResponse;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const GROUP: i8 = 32;
 
@@ -35,11 +36,10 @@ fn describing_configs_of_nonexistent_groups_does_not_fill_the_memory() {
     std::thread::scope(|scope| (0..CLIENTS).for_each(|client| drop(scope.spawn(move || ask(client)))));
     let peak = broker.memory().unwrap().peak;
     assert!(peak < MAX_BYTES, "{} MB", peak >> 20);
-    let until = Instant::now() + Duration::from_secs(60);
-    while broker.memory().unwrap().now > before.now + (100 << 20) {
-        assert!(Instant::now() < until, "{:?} of {before:?}", broker.memory());
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    wait_for(
+        || broker.memory().unwrap(),
+        |memory| memory.now <= before.now + (100 << 20),
+    );
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use crate::stranger;
 use crate::support::client::{Client, frame, produce_request};
 use crate::support::log::{FIRST_TIMESTAMP, batch};
+use crate::support::waiting::wait_until;
 use crate::support::{Start, TestFolder};
 use bytes::Bytes;
 use ottla_messages::delete_records_request::DeleteRecordsRequest;
@@ -162,9 +163,7 @@ fn batches_of_millions_of_records_delay_neither_other_producers_nor_shutdown() {
     let idle = broker.processor_time();
     let senders: Vec<TcpStream> = (0..16).map(send).collect();
     // Waits until the broker is busy with the batches.
-    while broker.processor_time() < idle + Duration::from_millis(200) {
-        crate::support::pause();
-    }
+    wait_until(|| broker.processor_time() >= idle + Duration::from_millis(200));
     let began = Instant::now();
     assert_eq!(client.produce("t", 0, honest).unwrap().error_code, 0);
     assert!(began.elapsed() < stranger::TOO_LONG, "{:?}", began.elapsed());

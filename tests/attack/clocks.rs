@@ -5,6 +5,7 @@ use crate::duration;
 use crate::faults::Faults;
 use crate::support::client::Client;
 use crate::support::log::{batch, content, numbered, read_all};
+use crate::support::waiting::Deadline;
 use crate::support::{Broker, Start, TestFolder};
 use ottla_messages::heartbeat_request::HeartbeatRequest;
 use ottla_messages::heartbeat_response::HeartbeatResponse;
@@ -54,15 +55,12 @@ impl Member {
             }],
             ..JoinGroupRequest::default()
         };
-        let began = Instant::now();
-        let joined = loop {
+        let join = || {
             let answer: JoinGroupResponse = client.call(5, &request).unwrap();
             request.member_id = answer.member_id.clone();
-            if answer.error_code == 0 {
-                break answer;
-            }
-            assert!(began.elapsed() < Duration::from_secs(30), "{answer:?}");
+            answer
         };
+        let joined = Deadline::after(Duration::from_secs(30)).wait_for(join, |answer| answer.error_code == 0);
         let member = Member {
             group,
             id: joined.member_id.to_string(),

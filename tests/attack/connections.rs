@@ -4,7 +4,8 @@ use crate::duration;
 use crate::stranger;
 use crate::support::client::{BROKER, Client, frame};
 use crate::support::log::batch;
-use crate::support::{Broker, Start, TestFolder, users};
+use crate::support::waiting::{Deadline, TIMEOUT};
+use crate::support::{Broker, Start, TestFolder, free_port, users};
 use ottla_disk::storage::limits::OpenFiles;
 use ottla_messages::api_versions_request::ApiVersionsRequest;
 use ottla_messages::fetch_request as fetch;
@@ -13,7 +14,7 @@ use ottla_messages::fetch_response::FetchResponse;
 use ottla_records::build::BatchSpec;
 use rustix::net::sockopt::set_socket_recv_buffer_size;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -95,10 +96,10 @@ fn clients_that_read_no_responses_are_disconnected_and_hold_no_files_open() {
     }
     // The broker has disconnected these clients, which they notice at the next write. Clients that read their responses
     // stay connected.
-    let began = Instant::now();
+    let deadline = Deadline::after(Duration::from_secs(20));
     for mut stream in deaf {
         while stream.write_all(&[0]).is_ok() {
-            assert!(began.elapsed() < Duration::from_secs(20), "still connected");
+            deadline.check("still connected");
             client.metadata().unwrap();
         }
     }
@@ -135,9 +136,9 @@ fn many_clients_that_read_no_responses_are_disconnected_before_the_idle_limit() 
     let (broker, mut client) = with_much_to_read(Start::on(&folder.join("data")));
     let crowd = crowd(&broker, 500);
     // `connections.max.idle.ms` alone would let each connection stay for ten minutes.
-    let until = Instant::now() + Duration::from_secs(60);
+    let deadline = Deadline::after(TIMEOUT);
     while crowd.iter().all(|stream| stream.take_error().unwrap().is_none()) {
-        assert!(Instant::now() < until, "all are still there");
+        deadline.check("all are still there");
         client.metadata().unwrap();
     }
 }
@@ -326,7 +327,7 @@ fn sending_other_requests_does_not_extend_the_time_for_a_login() {
 #[test]
 fn max_connections_stays_exact_while_it_changes_and_clients_reconnect() {
     let folder = TestFolder::make();
-    let clients = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let clients = free_port();
     let broker = Start::on(&folder.join("data"))
         .set("listeners", &format!("BROKERS://127.0.0.1:0,CLIENTS://[::]:{clients}"))
         .set("listener.security.protocol.map", "BROKERS:PLAINTEXT,CLIENTS:PLAINTEXT")
@@ -368,12 +369,6 @@ fn max_connections_stays_exact_while_it_changes_and_clients_reconnect() {
         client.stream.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
         client.metadata().ok().map(|_| client)
     };
-    let until = Instant::now() + Duration::from_secs(30);
-    while Instant::now() < until {
-        let served: Vec<Client> = (0..5).map_while(|_| is_served()).collect();
-        if served.len() == 3 {
-            return;
-        }
-    }
-    panic!("there are not three places");
+    let served = || Vec::from_iter((0..5).map_while(|_| is_served())).len();
+    Deadline::after(Duration::from_secs(30)).wait_for(served, |places| *places == 3);
 }

@@ -3,13 +3,14 @@
 use crate::faults::Faults;
 use crate::stranger;
 use crate::support::client::{BROKER, Client};
-use crate::support::cluster::{Cluster, DIRS, LONG_TIMEOUTS, TIMEOUT};
+use crate::support::cluster::{Cluster, DIRS, LONG_TIMEOUTS};
 use crate::support::log::batch;
+use crate::support::waiting::{Deadline, TIMEOUT, eventually, wait_until};
 use crate::support::{Start, TestFolder};
 use ottla_messages::metadata_response::MetadataResponse;
 use ottla_records::build::BatchSpec;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 #[test]
 fn creating_a_topic_on_a_slow_disk_does_not_delay_other_clients() {
@@ -37,14 +38,7 @@ fn a_replica_leaves_the_isr_if_its_disk_dies_while_nothing_is_written() {
         let ids = std::fs::read_to_string(dir.join(".ottla_roster"));
         ids.is_ok_and(|text| text.contains("t 0 "))
     };
-    let until = Instant::now() + TIMEOUT;
-    let dir = loop {
-        if let Some(dir) = dirs.iter().find(has_topic) {
-            break dir;
-        }
-        assert!(Instant::now() < until, "the follower writes no checkpoint");
-        crate::support::pause();
-    };
+    let dir = eventually(|| dirs.iter().find(has_topic));
     // The metadata log lies in a folder of its own, and may be written at any time.
     faults.only_in(dir.join(".ottla").to_str().unwrap());
     faults.syncs_fail(true);
@@ -148,11 +142,8 @@ fn a_stopping_broker_closes_its_connections_before_it_waits_for_a_disk() {
         assert_eq!(produced.unwrap().error_code, 0);
     }
     faults.await_sync();
-    let until = Instant::now() + TIMEOUT;
     broker.signal(rustix::process::Signal::TERM);
-    while client.metadata().is_ok() {
-        assert!(Instant::now() < until, "the broker still serves clients");
-    }
+    wait_until(|| client.metadata().is_err());
 }
 
 #[test]
@@ -168,9 +159,9 @@ fn a_failed_log_dir_is_noticed_while_a_checkpoint_hangs() {
     assert_eq!(produce().unwrap().error_code, 0);
     faults.only_in("replication-offset-checkpoint");
     faults.syncs_take(TIMEOUT * 10);
-    let until = Instant::now() + TIMEOUT;
+    let deadline = Deadline::after(TIMEOUT);
     while faults.syncs() == 0 {
-        assert!(Instant::now() < until, "the broker writes no checkpoint");
+        deadline.check("the broker writes no checkpoint");
         assert_eq!(produce().unwrap().error_code, 0);
     }
     faults.only_in("/t-0");

@@ -2,13 +2,13 @@
 //! `faults.c` for that.
 
 use crate::support::Start;
-use crate::support::cluster::TIMEOUT;
+use crate::support::waiting::wait_until;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Faults of one process, which is started with `under`. It starts without any.
 pub struct Faults {
@@ -102,11 +102,7 @@ impl Faults {
 
     /// Waits until the first affected sync has begun.
     pub fn await_sync(&self) {
-        let until = Instant::now() + TIMEOUT;
-        while self.syncs() == 0 {
-            assert!(Instant::now() < until, "nothing is flushed");
-            crate::support::pause();
-        }
+        wait_until(|| self.syncs() > 0);
     }
 
     pub fn reads(&self) -> i64 {

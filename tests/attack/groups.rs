@@ -2,6 +2,7 @@
 
 use crate::stranger;
 use crate::support::client::Client;
+use crate::support::waiting::Deadline;
 use crate::support::{Broker, Start, TestFolder};
 use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use ottla_messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
@@ -27,7 +28,7 @@ const OFFSETS: &str = "__consumer_offsets";
 const UNKNOWN_SERVER_ERROR: i16 = -1;
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const NOT_COORDINATOR: i16 = 16;
-const TIMEOUT: Duration = Duration::from_secs(20);
+const MAX_DURATION: Duration = Duration::from_secs(20);
 
 /// A broker with a topic `t` of one partition, ready to coordinate groups.
 fn start(folder: &TestFolder) -> Broker {
@@ -41,20 +42,15 @@ fn start(folder: &TestFolder) -> Broker {
 }
 
 fn await_coordinator(client: &mut Client) {
-    let until = Instant::now() + TIMEOUT;
     let request = FindCoordinatorRequest {
         key: "g".into(),
         ..Default::default()
     };
-    loop {
+    let attempt = || {
         let found: FindCoordinatorResponse = client.call(3, &request).unwrap();
-        let committed = commit(client, &[("t", 1)]);
-        if found.error_code == 0 && committed == [0] {
-            return;
-        }
-        assert!(Instant::now() < until, "{found:?} {committed:?}");
-        crate::support::pause();
-    }
+        (found.error_code, commit(client, &[("t", 1)]))
+    };
+    Deadline::after(MAX_DURATION).wait_for(attempt, |errors| *errors == (0, vec![0]));
 }
 
 /// Commits an offset for the first partition of each topic the given number of times. Returns the distinct error codes.
@@ -87,7 +83,7 @@ fn from_four<Q: Message + Sync, A: Message + Send>(broker: &Broker, version: i16
     let began = Instant::now();
     let (waited, answers) = stranger::beside(broker.address(), attack);
     assert!(waited < stranger::TOO_LONG, "{waited:?}");
-    assert!(began.elapsed() < TIMEOUT, "{:?}", began.elapsed());
+    assert!(began.elapsed() < MAX_DURATION, "{:?}", began.elapsed());
     answers
 }
 

@@ -5,6 +5,7 @@ use crate::support::certificates::{Authority, connect};
 use crate::support::client::BROKER;
 use crate::support::provider::{Key, serve_bytes};
 use crate::support::roles::CLUSTER;
+use crate::support::waiting::Deadline;
 use crate::support::{Broker, Start, TestFolder, roles, users};
 use ottla_decisions::auth::sasl;
 use ottla_decisions::auth::scram::Mechanism;
@@ -21,7 +22,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 const INVALID_REQUEST: i16 = 42;
-const TIMEOUT: Duration = Duration::from_secs(30);
+const MAX_DURATION: Duration = Duration::from_secs(30);
 const HANDLER: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
 
 /// Configures a broker that accepts tokens of the provider with these keys.
@@ -189,10 +190,7 @@ fn during_a_password_change_only_the_old_or_new_password_is_accepted() {
             for password in ["two", "one"] {
                 change(password);
                 // The controller is another node, so the broker learns of the change a moment later.
-                let began = Instant::now();
-                while !knows(&broker, "carol", password) {
-                    assert!(began.elapsed() < TIMEOUT, "{password} never counts");
-                }
+                Deadline::after(MAX_DURATION).wait_until(|| knows(&broker, "carol", password));
             }
         }
     });
@@ -258,6 +256,6 @@ fn a_certificate_with_thousands_of_names_delays_no_other_client() {
         // The largest certificate exceeds the handshake buffer of the client.
         assert!(served.is_ok() || names > 1_000, "{names}: {served:?}");
         client.metadata().unwrap();
-        assert!(began.elapsed() < TIMEOUT, "{names}: {:?}", began.elapsed());
+        assert!(began.elapsed() < MAX_DURATION, "{names}: {:?}", began.elapsed());
     }
 }

@@ -5,6 +5,7 @@ use crate::faults::Faults;
 use crate::stranger;
 use crate::support::client::{BROKER, Client, frame, produce_request};
 use crate::support::log::{batch, numbered, read_all};
+use crate::support::waiting::{Deadline, wait_for_value, wait_until};
 use crate::support::{Start, TestFolder};
 use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
 use ottla_messages::describe_log_dirs_response::DescribeLogDirsResponse;
@@ -114,7 +115,7 @@ fn a_busy_partition_can_move_to_another_log_dir_on_a_slow_disk() {
     // While a sync takes a second, more records are written than may be missing at the end of a move.
     faults.syncs_take(Duration::from_secs(1));
     assert_eq!(client.move_replica("t", 0, target).unwrap(), 0);
-    let began = Instant::now();
+    let deadline = Deadline::after(Duration::from_secs(30));
     let mut written = 1;
     while !is_in(target) {
         // As in Kafka, a copy never catches up if records are written faster than it is copied, so the test waits.
@@ -123,10 +124,7 @@ fn a_busy_partition_can_move_to_another_log_dir_on_a_slow_disk() {
             assert_eq!((answer.error_code, answer.base_offset), (0, written));
             written += 1;
         }
-        assert!(
-            began.elapsed() < Duration::from_secs(30),
-            "still moving after {written}"
-        );
+        deadline.check(&format!("still moving after {written}"));
     }
     faults.syncs_take(Duration::ZERO);
     assert_eq!(client.offset_for("t", 0, -1).unwrap(), (0, written));
@@ -197,14 +195,10 @@ fn a_log_dir_without_logs_goes_offline_if_its_disk_refuses_a_new_one() {
     faults.only_in("/refused-0");
     faults.syncs_fail(true);
     assert_eq!(client.create_topic("refused", 1, &[]).unwrap(), 0);
-    let until = Instant::now() + Duration::from_secs(60);
-    loop {
+    wait_until(|| {
         let answer: DescribeLogDirsResponse = client.call(4, &DescribeLogDirsRequest::default()).unwrap();
-        if answer.results.iter().any(|dir| dir.error_code == STORAGE_ERROR) {
-            break;
-        }
-        assert!(Instant::now() < until, "both log dirs are still online");
-    }
+        answer.results.iter().any(|dir| dir.error_code == STORAGE_ERROR)
+    });
     assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
     let records = batch("r", 1, 100, BatchSpec::default());
     assert_eq!(client.produce("t", 0, records).unwrap().error_code, 0);
@@ -278,9 +272,7 @@ fn an_offset_commit_fails_if_it_cannot_be_flushed() {
         answer.topics[0].partitions[0].error_code
     };
     // Waits until the group's coordinator is created and loaded.
-    while commit() != 0 {
-        crate::support::pause();
-    }
+    wait_for_value(&mut commit, 0);
     faults.only_in("/__consumer_offsets-");
     faults.syncs_fail(true);
     assert_ne!(commit(), 0);

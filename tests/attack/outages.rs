@@ -5,10 +5,11 @@ use crate::faults::Faults;
 use crate::silence::Wire;
 use crate::support::client::{Client, produce_request};
 use crate::support::cluster::{Cluster, LONG_TIMEOUTS, reassign};
-use crate::support::combined::{Nodes, eventually};
+use crate::support::combined::Nodes;
 use crate::support::log::batch;
 use crate::support::roles::CLUSTER;
 use crate::support::transactional::{Producer, coordinator, until_ready};
+use crate::support::waiting::{eventually, wait_until};
 use crate::support::{Start, TestFolder, roles, tool};
 use bytes::Bytes;
 use ottla_messages::add_partitions_to_txn_request::{
@@ -27,11 +28,6 @@ fn records() -> Bytes {
 
 fn write(client: &mut Client, topic: &str) -> i16 {
     client.produce(topic, 0, records()).unwrap().error_code
-}
-
-#[track_caller]
-fn until(mut is_done: impl FnMut() -> bool) {
-    eventually(|| is_done().then_some(()));
 }
 
 /// Waits until all partitions of the topic are as expected.
@@ -83,7 +79,7 @@ fn leaders_leave_a_stalled_disk_while_the_other_disk_goes_on() {
         client.ask(9, &produce_request(1, "led-stalled", 0, records())).unwrap();
     }
     // This change arrives before the stall is noticed.
-    until(|| faults.stalled() > 0);
+    wait_until(|| faults.stalled() > 0);
     reassign(&mut two, "led-stalled", &[2, 1]);
     assert_eq!(write(&mut two, "copy-stalled"), 0);
     assert_eq!((write(&mut one, "led"), write(&mut two, "copy")), (0, 0));
@@ -134,15 +130,15 @@ fn block_append(cluster: &Cluster, faults: &Faults, topic: &str) -> Client {
     let mut blocked = cluster.client(1);
     faults.writes_stall(true);
     blocked.ask(9, &produce_request(1, topic, 0, records())).unwrap();
-    until(|| faults.stalled() > 0);
+    wait_until(|| faults.stalled() > 0);
     blocked
 }
 
 fn expect_withdrawal_until_the_stall_ends(cluster: &Cluster, faults: &Faults) {
     let mut two = cluster.client(2);
     two.metadata_when(|metadata| metadata.brokers.len() == 2).unwrap();
-    until(|| cluster.client(1).metadata().is_err());
-    until(|| write(&mut two, "working") == 0);
+    wait_until(|| cluster.client(1).metadata().is_err());
+    wait_until(|| write(&mut two, "working") == 0);
     faults.writes_stall(false);
     await_topic(&mut two, "working", |partition| partition.isr_nodes.len() == 2);
     cluster.client(1).metadata().unwrap();
@@ -188,7 +184,7 @@ fn a_broker_withdraws_while_the_creation_of_a_log_waits_for_a_stalled_disk() {
     assert_eq!(write(&mut cluster.client(1), "third"), 0);
     faults.writes_stall(true);
     cluster.create_topic("new", &[2, 1]);
-    until(|| faults.stalled() > 0);
+    wait_until(|| faults.stalled() > 0);
     let _blocked = block_append(&cluster, &faults, "stalled");
     assert_eq!(write(&mut cluster.client(2), "new"), 0);
     expect_withdrawal_until_the_stall_ends(&cluster, &faults);
@@ -292,7 +288,7 @@ fn a_leader_that_is_busy_with_older_metadata_does_not_wait_for_a_follower_that_h
     faults.only_in("/deleted-0/");
     faults.writes_stall(true);
     blocked.ask(9, &produce_request(1, "deleted", 0, records())).unwrap();
-    until(|| faults.stalled() > 0);
+    wait_until(|| faults.stalled() > 0);
     assert_eq!(cluster.client(3).delete_topic("deleted").unwrap(), 0);
     cluster.broker(2).suspended(|| assert_eq!(write(&mut client, "t"), 0));
 }
@@ -349,7 +345,7 @@ fn closed_connections_fence_neither_a_paused_broker_nor_one_whose_address_the_co
             client.metadata_when(|metadata| metadata.brokers.len() < 4).unwrap();
             // Longer than the controller checks a port.
             let deadline = Instant::now() + Duration::from_secs(2);
-            until(|| {
+            wait_until(|| {
                 assert_eq!(client.metadata().unwrap().brokers.len(), 3);
                 Instant::now() > deadline
             });
@@ -450,5 +446,5 @@ fn an_active_controller_whose_flushes_outlast_the_fetch_timeout_is_replaced() {
     } = Combined::start();
     faults.only_in("__cluster_metadata-0/00000000000000000000.log");
     faults.syncs_take(Duration::from_millis(2_300));
-    until(|| active_controller(&nodes, other) != active);
+    wait_until(|| active_controller(&nodes, other) != active);
 }

@@ -2,6 +2,7 @@
 
 use crate::stranger;
 use crate::support::client::{Client, frame};
+use crate::support::waiting::wait_until;
 use crate::support::{TestFolder, roles, users};
 use ottla_messages::create_acls_request::{AclCreation, CreateAclsRequest};
 use ottla_messages::create_acls_response::CreateAclsResponse;
@@ -286,9 +287,7 @@ fn large_unauthorized_requests_delay_no_authorized_client() {
             });
         }
         // By then the other requests are queued.
-        while refused.load(Ordering::Relaxed) < 8 {
-            crate::support::pause();
-        }
+        wait_until(|| refused.load(Ordering::Relaxed) >= 8);
         let mut admin = users::come(broker.address(), "admin");
         let before = refused.load(Ordering::Relaxed);
         let created = (0..CHANGES).map(|number| admin.create_topic(&format!("t{number}"), 1, &[]));

@@ -1,19 +1,20 @@
 //! A broker that runs out of connections, file descriptors or disk space.
 
 use crate::support::client::Client;
-use crate::support::cluster::{Cluster, DIRS, LONG_TIMEOUTS, TIMEOUT, led_by};
+use crate::support::cluster::{Cluster, DIRS, LONG_TIMEOUTS, led_by};
+use crate::support::http::metric;
 use crate::support::log::{batch, numbered, read_committed};
 use crate::support::transactional::{Producer, coordinator};
-use crate::support::{Start, TestFolder};
+use crate::support::waiting::{TIMEOUT, wait_until};
+use crate::support::{Start, TestFolder, free_address};
 use ottla_messages::api_versions_request::ApiVersionsRequest;
 use ottla_messages::metadata_response::MetadataResponse;
 use ottla_records::build::BatchSpec;
 use std::fs::File;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const STORAGE_ERROR: i16 = 56;
 
@@ -136,14 +137,14 @@ fn producers_stop_at_the_reserve_and_resume_after_each_kind_of_deletion() {
     for (topic, delete) in ["a", "b", "c"].into_iter().zip(deletions) {
         let mut producer = Producer::begin(&mut client, "id");
         assert_eq!(producer.send(&mut client, 12, "kept", 0).0, 0);
-        until(|| produce(&mut client, topic) == STORAGE_ERROR && metric(&http, "ottla_log_dir_full") == 1);
+        wait_until(|| produce(&mut client, topic) == STORAGE_ERROR && metric(&http, "ottla_log_dir_full") == 1);
         assert!(metric(&http, "ottla_log_dir_free_bytes") > 1 << 20);
         assert_eq!(client.fetch(topic, 0, 0).unwrap().error_code, 0);
         assert_eq!(producer.end(&mut client, 5, true), 0);
         delete(&mut client, topic);
-        until(|| metric(&http, "ottla_log_dir_full") == 0);
+        wait_until(|| metric(&http, "ottla_log_dir_full") == 0);
     }
-    until(|| read_committed(&mut client, "kept", 0).unwrap().len() == 3);
+    wait_until(|| read_committed(&mut client, "kept", 0).unwrap().len() == 3);
     let said = broker.stop().1;
     let lines = [" is full: ", "has room again"].map(|text| said.matches(text).count());
     assert_eq!(lines, [3, 3], "{said}");
@@ -158,7 +159,7 @@ fn new_records_do_not_keep_deleted_ones_on_a_nearly_full_disk() {
     create_topics(&mut client, &["t"]);
     // The records of one round fit above the reserve, but not those of two.
     for _ in 0..2 {
-        (0..33).for_each(|_| until(|| produce(&mut client, "t") == 0));
+        (0..33).for_each(|_| wait_until(|| produce(&mut client, "t") == 0));
         client.delete_records("t", 0, -1).unwrap().unwrap();
     }
 }
@@ -257,33 +258,4 @@ fn all_in_sync(replicas: usize) -> impl Fn(&MetadataResponse) -> bool {
             .iter()
             .all(|topic| topic.partitions[0].isr_nodes.len() == replicas)
     }
-}
-
-#[track_caller]
-fn until(mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !holds() {
-        assert!(Instant::now() < deadline, "it never happens");
-        crate::support::pause();
-    }
-}
-
-fn free_address() -> String {
-    TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap()
-        .to_string()
-}
-
-/// The value of the first sample that begins with `name`.
-fn metric(http: &str, name: &str) -> i64 {
-    let mut stream = TcpStream::connect(http).unwrap();
-    let mut text = String::new();
-    stream
-        .write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n")
-        .unwrap();
-    stream.read_to_string(&mut text).unwrap();
-    let sample = text.lines().find(|line| line.starts_with(name)).expect(name);
-    sample.rsplit_once(' ').unwrap().1.parse().unwrap()
 }

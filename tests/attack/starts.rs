@@ -3,21 +3,20 @@
 use crate::faults::Faults;
 use crate::support::client::Client;
 use crate::support::log::{batch, read_all};
-use crate::support::{Start, TestFolder, roles};
+use crate::support::{Start, TestFolder, free_port, roles};
 use ottla_records::BatchSpec;
-use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 /// Timeout of a broker's session and of its first registration.
-const TIMEOUT: Duration = Duration::from_secs(2);
+const SESSION_TIMEOUT: Duration = Duration::from_secs(2);
 const TOPIC: &str = "slow";
 
 #[test]
 fn slow_log_recovery_of_a_combined_node_does_not_block_its_controller() {
     let folder = TestFolder::make();
     let faults = Faults::new(folder.path());
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    let timeout = TIMEOUT.as_millis().to_string();
+    let port = free_port();
+    let timeout = SESSION_TIMEOUT.as_millis().to_string();
     let combined = || {
         let start = Start::on(&folder.join("combined"))
             .set(
@@ -48,11 +47,11 @@ fn slow_log_recovery_of_a_combined_node_does_not_block_its_controller() {
     node.kill();
 
     faults.only_in("/slow-0/");
-    faults.reads_take(2 * TIMEOUT);
+    faults.reads_take(2 * SESSION_TIMEOUT);
     let began = Instant::now();
     let node = combined().start();
     assert!(
-        faults.reads() > 0 && began.elapsed() > 2 * TIMEOUT,
+        faults.reads() > 0 && began.elapsed() > 2 * SESSION_TIMEOUT,
         "the recovery was slow"
     );
     faults.reads_take(Duration::ZERO);

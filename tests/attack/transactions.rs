@@ -3,6 +3,7 @@
 use crate::support::client::{Client, frame};
 use crate::support::log::{FIRST_TIMESTAMP, batch, numbered};
 use crate::support::transactional::Producer;
+use crate::support::waiting::{Deadline, wait_for_value, wait_until};
 use crate::support::{Start, TestFolder};
 use bytes::Bytes;
 use ottla_messages::describe_transactions_request::DescribeTransactionsRequest;
@@ -24,7 +25,7 @@ use std::fs::File;
 use std::io::{ErrorKind, Write};
 use std::net::TcpStream;
 use std::os::unix::fs::FileExt;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 #[test]
 fn records_without_an_open_transaction_are_refused_and_block_no_consumers() {
@@ -133,9 +134,7 @@ fn a_transaction_left_open_by_a_kafka_broker_is_aborted_after_its_timeout() {
     let mut client = Client::connect(broker.address()).unwrap();
     client.await_leaders().unwrap();
     // The log has the record and the marker that aborts it.
-    while client.stable_offset("t", 0).unwrap() != 2 {
-        crate::support::pause();
-    }
+    wait_for_value(|| client.stable_offset("t", 0).unwrap(), 2);
 }
 
 #[test]
@@ -163,16 +162,10 @@ fn offsets_of_a_transaction_in_prepare_commit_are_committed_at_startup() {
         }]),
         ..OffsetFetchRequest::default()
     };
-    let until = Instant::now() + Duration::from_secs(30);
-    loop {
-        let answer: OffsetFetchResponse = client.call(7, &request).unwrap();
-        let offset = answer.topics.first().map(|topic| topic.partitions[0].committed_offset);
-        if offset == Some(42) {
-            break;
-        }
-        assert!(Instant::now() < until, "{answer:?}");
-        crate::support::pause();
-    }
+    let fetch = || client.call::<_, OffsetFetchResponse>(7, &request).unwrap();
+    Deadline::after(Duration::from_secs(30)).wait_for(fetch, |answer| {
+        answer.topics.first().map(|topic| topic.partitions[0].committed_offset) == Some(42)
+    });
 }
 
 #[test]
@@ -196,9 +189,7 @@ fn costly_patterns_for_transactional_ids_delay_no_other_client() {
     let requesters: Vec<TcpStream> = (0..64).map(|_| ask()).collect();
     // Waits until the broker is busy with them.
     let busy = broker.processor_time() + Duration::from_secs(1);
-    while broker.processor_time() < busy {
-        crate::support::pause();
-    }
+    wait_until(|| broker.processor_time() >= busy);
     client.metadata().unwrap();
     for requester in requesters {
         requester.set_nonblocking(true).unwrap();

@@ -1,12 +1,12 @@
 //! Log output that is read slowly or not at all.
 
 use crate::support::client::Client;
-use crate::support::{Broker, Start, TestFolder, users};
+use crate::support::waiting::{Deadline, TIMEOUT};
+use crate::support::{Broker, Start, TestFolder, free_port, users};
 use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use ottla_messages::metadata_response::MetadataResponse;
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use std::io::{BufRead, BufReader, PipeReader, PipeWriter, Read, Write};
-use std::net::TcpListener;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -167,7 +167,7 @@ fn a_node_serves_although_its_output_is_closed() {
 
 fn serve_and_stop(output: PipeWriter) {
     let folder = TestFolder::make();
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = free_port();
     let mut node = Command::new(env!("CARGO_BIN_EXE_ottla"))
         .arg("--until-input-ends")
         .args(["--override", &format!("listeners=PLAINTEXT://127.0.0.1:{port}")])
@@ -196,12 +196,9 @@ fn a_cluster_takes_commands_although_its_output_is_not_read() {
         .spawn()
         .unwrap();
     cluster.stdin.take().unwrap().write_all(b"status\nquit\n").unwrap();
-    let until = Instant::now() + Duration::from_secs(60);
-    while cluster.try_wait().unwrap().is_none() {
-        if Instant::now() > until {
-            cluster.kill().unwrap();
-        }
-        crate::support::pause();
+    let exit = Deadline::after(TIMEOUT).poll(|| cluster.try_wait().unwrap(), Option::is_some);
+    if exit.is_err() {
+        cluster.kill().unwrap();
     }
     assert!(cluster.wait().unwrap().success());
 }

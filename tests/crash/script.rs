@@ -2,21 +2,18 @@
 
 use crate::support::client::Client;
 use crate::support::log::{batch, content, numbered};
+use crate::support::waiting::{Deadline, TIMEOUT};
 use bytes::Bytes;
 use ottla_messages::metadata_response::MetadataResponse;
 use ottla_records::BatchSpec;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 /// Records in every batch.
 const RECORDS: i64 = 3;
 /// Size of each record in bytes.
 const SIZE: usize = 150;
-
-/// Long enough that only a broker that does not follow its controller fails the test.
-const HEARING: Duration = Duration::from_secs(60);
 
 /// One request of the script.
 #[derive(Clone, Debug)]
@@ -280,13 +277,12 @@ pub fn await_heard(client: &mut Client, step: &Step) -> io::Result<()> {
         Step::Create(name, ..) => client.metadata_when(|metadata| lists(metadata, name)).map(drop),
         Step::DeleteTopic(name) => client.metadata_when(|metadata| !lists(metadata, name)).map(drop),
         Step::Set(topic, key, value) => {
-            let until = Instant::now() + HEARING;
-            while client.topic_config(topic, key)?.as_deref() != Some(value) {
-                if Instant::now() > until {
-                    return Err(io::Error::other(format!("{key} of {topic} is not heard of")));
-                }
+            let is_final =
+                |found: &io::Result<Option<String>>| found.as_ref().map_or(true, |it| it.as_deref() == Some(value));
+            match Deadline::after(TIMEOUT).poll(|| client.topic_config(topic, key), is_final) {
+                Ok(found) => found.map(drop),
+                Err(_) => Err(io::Error::other(format!("{key} of {topic} is not heard of"))),
             }
-            Ok(())
         }
         _ => Ok(()),
     }

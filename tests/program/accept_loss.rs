@@ -2,10 +2,10 @@
 
 use crate::doctor::{PATIENT, assert_healthy, await_report};
 use crate::support::client::Client;
-use crate::support::cluster::TIMEOUT;
 use crate::support::log::{batch, content, read_all};
 use crate::support::tool::{self, Ran};
 use crate::support::users::AUTHORIZER;
+use crate::support::waiting::wait_until;
 use crate::support::{Broker, Start, TestFolder};
 use bytes::Bytes;
 use ottla_messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
@@ -14,7 +14,6 @@ use ottla_records::BatchSpec;
 use ottla_types::ErrorCode;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
-use std::time::Instant;
 
 /// It has the offsets 2 and 3.
 const MIDDLE_SEGMENT: &str = "t-0/00000000000000000002.log";
@@ -43,10 +42,7 @@ fn a_flipped_bit_stops_consumers_until_its_loss_is_accepted() {
     let file = File::options().write(true).open(path).unwrap();
     file.write_all_at(&[flipped], IN_VALUE as u64).unwrap();
     let mut client = connect(&broker);
-    let until = Instant::now() + TIMEOUT;
-    while !is_corrupt(&mut client, 2) {
-        assert!(Instant::now() < until, "repeated fetches do not find the damage");
-    }
+    wait_until(|| is_corrupt(&mut client, 2));
     refuse_then_accept(&folder, broker, "offsets 2-", &[0, 1, 3, 4, 5, 6]);
 }
 

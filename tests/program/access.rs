@@ -5,7 +5,7 @@ use crate::support::client::{Client, fetch_request};
 use crate::support::log::batch;
 use crate::support::transactional::Producer;
 use crate::support::users::AUTHORIZER;
-use crate::support::{Start, TestFolder, roles, users};
+use crate::support::{Start, TestFolder, free_address, http, roles, users};
 use bytes::Bytes;
 use ottla_messages::Message;
 use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
@@ -27,8 +27,7 @@ use protocol_tests::codec::decode;
 use protocol_tests::declarations::Declarations;
 use protocol_tests::sample::{Plan, fill};
 use serde_json::Value;
-use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::io::Write;
 
 /// Requests that need no authorization: versions, logins, and the client's own metrics.
 const OPEN: [i16; 5] = [17, 18, 36, 71, 72];
@@ -167,12 +166,11 @@ fn http_requests_do_not_get_the_permissions_of_the_broker() {
     let folder = TestFolder::make();
     let authority = Authority::new("authority");
     let own = authority.sign("broker", &["localhost", "127.0.0.1"]);
-    // The port was free a moment ago.
-    let http = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let address = free_address();
     let broker = authority
         .broker(&folder.join("data"), &own.save(&folder, "broker.pem"))
         .argument("--http")
-        .argument(&http.to_string())
+        .argument(&address)
         .set("ssl.client.auth", "required")
         .set("authorizer.class.name", AUTHORIZER)
         .set("super.users", "User:CN=broker,O=Ottla")
@@ -183,11 +181,8 @@ fn http_requests_do_not_get_the_permissions_of_the_broker() {
     let written = client.produce("t", 0, batch("a-secret", 1, 10, BatchSpec::default()));
     assert_eq!(written.unwrap().error_code, 0);
     for path in ["/api/messages?topic=t", "/api/topic?topic=t", "/api/cluster"] {
-        let mut stream = TcpStream::connect(http).unwrap();
-        write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        assert!(answer.starts_with("HTTP/1.1 403 "), "{path}: {answer}");
+        let (status, body) = http::get(&address, path);
+        assert_eq!(status, 403, "{path}: {body}");
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::support::client::Client;
 use crate::support::provider::{Key, serve};
+use crate::support::waiting::wait_until;
 use crate::support::{Broker, Start, TestFolder};
 use ottla_messages::sasl_authenticate_request::SaslAuthenticateRequest;
 use ottla_messages::sasl_authenticate_response::SaslAuthenticateResponse;
@@ -9,10 +10,6 @@ use ottla_messages::sasl_handshake_request::SaslHandshakeRequest;
 use ottla_messages::sasl_handshake_response::SaslHandshakeResponse;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
-
-/// Fails the test if the keys are never requested.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 const HANDLER: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
 const UNSECURED: &str =
@@ -99,10 +96,7 @@ fn the_jwks_is_fetched_again_when_a_token_has_an_unknown_key_id() {
         .start();
     assert!(login(&broker, &first.token("ann", 1_000)).is_ok());
     *published.lock().unwrap() = second.published();
-    let until = Instant::now() + TIMEOUT;
-    while login(&broker, &second.token("ann", 1_000)).is_err() {
-        assert!(Instant::now() < until, "nobody asks for the new key");
-    }
+    wait_until(|| login(&broker, &second.token("ann", 1_000)).is_ok());
 }
 
 #[test]

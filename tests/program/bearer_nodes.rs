@@ -2,17 +2,16 @@
 
 use crate::support::provider::{Key, ReceivedRequest, serve, serve_bytes};
 use crate::support::roles::CLUSTER;
+use crate::support::waiting::wait_until;
 use crate::support::{Start, TestFolder, roles};
 use std::io::Write;
 use std::path::Path;
 use std::process::Output;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
 
 const PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer";
 const SECRET: &str = "nobody-else-knows-it";
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An identity provider that issues tokens with this lifetime to clients with the right secret, and counts them.
 fn provider(seconds: i64) -> (u16, Arc<AtomicUsize>) {
@@ -116,12 +115,8 @@ fn nodes_and_tools_can_use_oauthbearer_and_nodes_renew_their_tokens() {
     let created = topics(brokers[0].port, &config, &create);
     assert!(created.status.success(), "{created:?}");
     // By then each broker has renewed its token several times, and the first ones have expired.
-    let until = Instant::now() + TIMEOUT;
     let enough = given.load(Ordering::Relaxed) + 6;
-    while given.load(Ordering::Relaxed) < enough {
-        assert!(Instant::now() < until, "nobody asks for new tokens");
-        crate::support::pause();
-    }
+    wait_until(|| given.load(Ordering::Relaxed) >= enough);
     let described = topics(brokers[1].port, &config, &["--describe", "--topic", "a"]);
     let said = String::from_utf8(described.stdout).unwrap();
     assert!(said.contains("Isr: 1,2") || said.contains("Isr: 2,1"), "{said}");

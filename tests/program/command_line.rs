@@ -1,11 +1,10 @@
 //! The command line of the program: commands and their help, `--port`, the defaults for experiments, and systemd.
 
-use crate::monitoring::free_port;
 use crate::support::client::Client;
-use crate::support::{Start, TestFolder, tool};
+use crate::support::{Start, TestFolder, free_port, http, tool};
 use std::fs;
-use std::io::{self, Write};
-use std::net::{TcpListener, TcpStream};
+use std::io::{self};
+use std::net::TcpListener;
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
@@ -118,10 +117,7 @@ fn a_node_without_a_file_has_the_page_even_if_its_port_is_busy() {
     let broker = Start::on(folder.path()).set("listeners", &listener).start();
     let page = broker.page.as_deref().unwrap();
     assert!(page.starts_with("127.0.0.1:") && page != "127.0.0.1:9080", "{page}");
-    let mut connection = TcpStream::connect(page).unwrap();
-    connection
-        .write_all(b"GET / HTTP/1.0\r\nHost: localhost\r\n\r\n")
-        .unwrap();
+    let connection = http::send(page, "GET / HTTP/1.0\r\nHost: localhost\r\n\r\n").unwrap();
     assert!(io::read_to_string(connection).unwrap().contains("<title>"));
     broker.stop();
 

@@ -4,7 +4,7 @@
 use crate::support::client::{BROKER, Client, fetch_request, frame, produce_request};
 use crate::support::log::{batch, numbered};
 use crate::support::transactional::Producer;
-use crate::support::{Start, TestFolder, tool};
+use crate::support::{Start, TestFolder, free_port, tool};
 use ottla_messages::api_versions_request::ApiVersionsRequest;
 use ottla_messages::end_txn_request::EndTxnRequest;
 use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
@@ -12,7 +12,7 @@ use ottla_messages::offset_commit_request::OffsetCommitRequest;
 use ottla_records::BatchSpec;
 use std::io;
 use std::io::Write;
-use std::net::{Shutdown, TcpListener};
+use std::net::Shutdown;
 use std::time::Duration;
 
 /// How long to wait for a response that should not come.
@@ -45,11 +45,6 @@ fn guest(address: (&str, u16)) -> Client {
     let mut client = Client::connect(address).unwrap();
     ask(&mut client);
     client
-}
-
-fn free_port() -> u16 {
-    let socket = TcpListener::bind("127.0.0.1:0").unwrap();
-    socket.local_addr().unwrap().port()
 }
 
 #[test]

@@ -1,16 +1,13 @@
 //! Tests our own consumer.
 
 use crate::support::cluster::{Cluster, reassign};
+use crate::support::waiting::{TIMEOUT, wait_for};
 use crate::support::{Broker, Start, TestFolder, tool};
 use ottla_client::client::consumer::Consumer;
 use ottla_client::client::consumer::settings::ConsumerSettings;
 use ottla_messages::metadata_response::MetadataResponseTopic;
 use ottla_system::Instant;
-use std::time::Duration;
 use tokio::task::spawn_blocking;
-
-/// Long enough that only records that never arrive fail a test.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn broker(folder: &TestFolder) -> Broker {
     let start = Start::on(folder.path()).set("offsets.topic.num.partitions", "1");
@@ -49,16 +46,13 @@ async fn poll(consumer: &mut Consumer) -> Vec<(i32, i64)> {
 }
 
 /// Waits until the description of the group `g` has these columns next to each other.
+#[track_caller]
 fn until_group_shows(port: u16, option: &str, columns: &[&str]) {
-    let end = Instant::now() + TIMEOUT;
-    loop {
-        let shown = tool::ask(port, &format!("consumer-groups --describe --group g {option}"));
+    let describe = || tool::ask(port, &format!("consumer-groups --describe --group g {option}"));
+    wait_for(describe, |shown| {
         let words = Vec::from_iter(shown.split_whitespace());
-        if words.windows(columns.len()).any(|found| found == columns) {
-            return;
-        }
-        assert!(Instant::now() < end, "{shown}");
-    }
+        words.windows(columns.len()).any(|found| found == columns)
+    });
 }
 
 /// Polls until this offset is committed for the topic `t`. No records may arrive meanwhile.

@@ -1,6 +1,7 @@
 //! A controller in its own process, tested through the requests of brokers and other controllers that fetch its log.
 
 use crate::support::client::Client;
+use crate::support::waiting::wait_for;
 use crate::support::{Broker, Start, TestFolder, roles};
 use bytes::Bytes;
 use ottla_messages::add_raft_voter_request::AddRaftVoterRequest;
@@ -394,15 +395,10 @@ fn a_new_follower_can_fetch_the_metadata_snapshot_in_parts() {
     let node = settings.start();
     let mut client = connect(&node);
     // The snapshot is written in the background.
-    let id = loop {
-        let (_, partition) = ask(&mut client, 17, &fetch_from(0, 0, 1));
-        let id = (partition.snapshot_id.end_offset, partition.snapshot_id.epoch);
-        if id.0 >= 0 {
-            assert!(bytes(partition.records).is_empty());
-            break id;
-        }
-        crate::support::pause();
-    };
+    let fetch = || ask(&mut client, 17, &fetch_from(0, 0, 1)).1;
+    let partition = wait_for(fetch, |partition| partition.snapshot_id.end_offset >= 0);
+    let id = (partition.snapshot_id.end_offset, partition.snapshot_id.epoch);
+    assert!(bytes(partition.records).is_empty());
     let mut whole = Vec::new();
     loop {
         let piece = piece(&mut client, id, whole.len() as i64, 1);

@@ -4,6 +4,7 @@
 use crate::support::client::{Client, produce_request};
 use crate::support::cluster::Cluster;
 use crate::support::log::{batch, numbered};
+use crate::support::waiting::{Deadline, TIMEOUT, wait_for, wait_for_value};
 use crate::support::{Broker, Start, TestFolder};
 use ottla_messages::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
 use ottla_messages::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
@@ -22,7 +23,7 @@ use ottla_messages::produce_request::ProduceRequest;
 use ottla_messages::produce_response::ProduceResponse;
 use ottla_records::build::BatchSpec;
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::fmt::Debug;
 
 const TOPIC: &str = "t";
 const ID: &str = "x";
@@ -32,22 +33,15 @@ const PRODUCER_FENCED: i16 = 90;
 const NOT_LEADER: i16 = 6;
 const NOT_ENOUGH_REPLICAS: i16 = 19;
 const INVALID_PRODUCER_EPOCH: i16 = 47;
-/// Long enough that only something that never happens fails the test.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 type Producer = (i64, i16);
 
 /// Repeats a request while the coordinator is not ready or the previous transaction is still ending.
-fn settled<A>(mut ask: impl FnMut() -> A, error: impl Fn(&A) -> i16) -> A {
-    let until = Instant::now() + TIMEOUT;
-    loop {
-        let answer = ask();
-        let passes = [14, 15, 16, CONCURRENT_TRANSACTIONS].contains(&error(&answer));
-        if !passes || Instant::now() > until {
-            return answer;
-        }
-        crate::support::pause();
-    }
+#[track_caller]
+fn settled<A: Debug>(ask: impl FnMut() -> A, error: impl Fn(&A) -> i16) -> A {
+    wait_for(ask, |answer| {
+        ![14, 15, 16, CONCURRENT_TRANSACTIONS].contains(&error(answer))
+    })
 }
 
 fn start(folder: &TestFolder) -> (Broker, Client) {
@@ -195,14 +189,6 @@ fn read_from(client: &mut Client, topic: &str, fetch_offset: i64) -> PartitionDa
     answer.responses.remove(0).partitions.remove(0)
 }
 
-fn await_state(client: &mut Client, wanted: &str) {
-    let until = Instant::now() + TIMEOUT;
-    while state(client) != wanted {
-        assert!(Instant::now() < until, "never {wanted}");
-        crate::support::pause();
-    }
-}
-
 #[test]
 fn the_last_stable_offset_advances_only_when_a_transaction_ends() {
     let folder = TestFolder::make();
@@ -210,13 +196,15 @@ fn the_last_stable_offset_advances_only_when_a_transaction_ends() {
     assert_eq!(client.create_topic(TOPIC, 1, &[]).unwrap(), 0);
     client.await_leaders().unwrap();
     let producer = init(&mut client, 60_000);
-    for (sequence, commit, state, seen) in [(0, true, "CompleteCommit", (2, 0)), (1, false, "CompleteAbort", (4, 1))] {
+    for (sequence, commit, completed, seen) in
+        [(0, true, "CompleteCommit", (2, 0)), (1, false, "CompleteAbort", (4, 1))]
+    {
         let before = committed(&mut client).0;
         assert_eq!(add(&mut client, producer), 0);
         assert_eq!(produce(&mut client, producer, sequence, "r"), 0);
         assert_eq!(committed(&mut client).0, before, "nobody knows yet how it ends");
         assert_eq!(end(&mut client, producer, commit), 0);
-        await_state(&mut client, state);
+        wait_for_value(|| state(&mut client), completed);
         assert_eq!(committed(&mut client), seen);
     }
 }
@@ -243,7 +231,7 @@ fn a_new_producer_fences_the_old_one_and_aborts_its_transaction() {
     assert_eq!(add(&mut client, new), 0);
     assert_eq!(produce(&mut client, new, 0, "new"), 0);
     assert_eq!(end(&mut client, new, true), 0);
-    await_state(&mut client, "CompleteCommit");
+    wait_for_value(|| state(&mut client), "CompleteCommit");
 }
 
 #[test]
@@ -254,7 +242,7 @@ fn a_transaction_that_is_open_for_too_long_is_aborted() {
     client.await_leaders().unwrap();
     let producer = init(&mut client, 1);
     assert_eq!(add(&mut client, producer), 0);
-    await_state(&mut client, "CompleteAbort");
+    wait_for_value(|| state(&mut client), "CompleteAbort");
     assert_eq!(end(&mut client, producer, true), PRODUCER_FENCED);
 }
 
@@ -273,7 +261,7 @@ fn a_prepared_commit_is_completed_after_the_coordinator_was_killed() {
         broker.kill();
         (broker, client) = start(&folder);
         client.await_leaders().unwrap();
-        await_state(&mut client, "CompleteCommit");
+        wait_for_value(|| state(&mut client), "CompleteCommit");
         assert_eq!(ended(&mut client, TOPIC), Some(0));
     }
     // An undecided transaction stays open, so the producer can still commit or abort it.
@@ -283,7 +271,7 @@ fn a_prepared_commit_is_completed_after_the_coordinator_was_killed() {
     let (_broker, mut client) = start(&folder);
     assert_eq!(state(&mut client), "Ongoing");
     assert_eq!(end(&mut client, producer, false), 0);
-    await_state(&mut client, "CompleteAbort");
+    wait_for_value(|| state(&mut client), "CompleteAbort");
     assert_eq!(ended(&mut client, TOPIC), Some(1));
 }
 
@@ -318,7 +306,7 @@ fn all_partition_leaders_get_transaction_markers_even_if_the_coordinator_dies() 
     };
     write(&cluster, &mut client, 0);
     assert_eq!(end(&mut client, producer, true), 0);
-    await_state(&mut client, "CompleteCommit");
+    wait_for_value(|| state(&mut client), "CompleteCommit");
     for (node, topic) in (1..).zip(topics) {
         assert_eq!(ended(&mut cluster.client(node), topic), Some(0));
     }
@@ -333,22 +321,14 @@ fn all_partition_leaders_get_transaction_markers_even_if_the_coordinator_dies() 
     assert_eq!(state(&mut client), "PrepareAbort");
     cluster.take(home).kill();
     cluster.start_broker(away);
-    let until = Instant::now() + TIMEOUT;
+    let deadline = Deadline::after(TIMEOUT);
     for node in [away, other] {
-        while ended(&mut cluster.client(node), topics[node as usize - 1]) != Some(1) {
-            assert!(Instant::now() < until, "broker {node} was never told");
-            crate::support::pause();
-        }
+        deadline.wait_until(|| ended(&mut cluster.client(node), topics[node as usize - 1]) == Some(1));
     }
     cluster.start_broker(home);
-    let successor = loop {
-        let node = coordinator(&mut cluster.client(other));
-        if node != home {
-            break node;
-        }
-        assert!(Instant::now() < until, "nobody has taken over");
-    };
-    await_state(&mut cluster.client(successor), "CompleteAbort");
+    let successor = deadline.wait_for(|| coordinator(&mut cluster.client(other)), |node| *node != home);
+    let mut client = cluster.client(successor);
+    wait_for_value(|| state(&mut client), "CompleteAbort");
     assert_eq!(ended(&mut cluster.client(home), topics[home as usize - 1]), Some(1));
 }
 

@@ -4,6 +4,7 @@
 use crate::support::client::Client;
 use crate::support::log::{batch, content, numbered, read_all};
 use crate::support::random::Random;
+use crate::support::waiting::Deadline;
 use crate::support::{Broker, Start, TestFolder};
 use bytes::Bytes;
 use ottla_messages::writer::Records;
@@ -14,13 +15,11 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const BATCHES: i64 = 12;
 const TRIMMED_TO: i64 = 7;
 const CORRUPT_MESSAGE: i16 = 2;
-/// Time limit for background work.
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The data of a stopped node, and what it had acknowledged.
 struct Base {
@@ -276,11 +275,7 @@ fn the_recovery_point_advances_past_full_segments() {
         let points = fs::read_to_string(folder.join("data/recovery-point-offset-checkpoint")).unwrap_or_default();
         points.lines().any(|line| line == format!("full 0 {active}"))
     };
-    let began = Instant::now();
-    while !flushed() {
-        assert!(began.elapsed() < TIMEOUT, "full segments are never flushed");
-        crate::support::pause();
-    }
+    Deadline::after(Duration::from_secs(30)).wait_until(flushed);
     broker.kill();
 }
 

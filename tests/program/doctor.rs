@@ -1,17 +1,17 @@
 //! `ottla doctor` on healthy and on broken clusters.
 
 use crate::support::client::{Client, produce_request};
-use crate::support::cluster::{Cluster, LONG_TIMEOUTS, TIMEOUT, reassign};
+use crate::support::cluster::{Cluster, LONG_TIMEOUTS, reassign};
 use crate::support::log::{batch, numbered};
 use crate::support::tool::Ran;
 use crate::support::transactional::Producer;
+use crate::support::waiting::wait_for;
 use crate::support::{Start, TestFolder, tool, users};
 use ottla_messages::produce_request::ProduceRequest;
 use ottla_messages::produce_response::ProduceResponse;
 use ottla_records::build::BatchSpec;
 use ottla_text::json::Json;
 use std::fs;
-use std::time::Instant;
 
 /// With these options, the speed and the free space of this machine do not matter.
 pub const PATIENT: &str = "--timeout-ms 60000 --min-free-percent 0";
@@ -31,14 +31,8 @@ pub fn assert_healthy(port: u16) {
 /// Waits until the report has all these texts, and returns it.
 #[track_caller]
 pub fn await_report(port: u16, options: &str, texts: &[&str]) -> String {
-    let until = Instant::now() + TIMEOUT;
-    loop {
-        let ran = doctor(port, options);
-        if ran.code == Some(1) && texts.iter().all(|text| ran.output.contains(text)) {
-            return ran.output;
-        }
-        assert!(Instant::now() < until, "{texts:?}: {ran:?}");
-    }
+    let has_all = |ran: &Ran| ran.code == Some(1) && texts.iter().all(|text| ran.output.contains(text));
+    wait_for(|| doctor(port, options), has_all).output
 }
 
 /// Runs the command of each finding.

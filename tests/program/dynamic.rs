@@ -2,7 +2,8 @@
 
 use crate::support::client::{BROKER, Client};
 use crate::support::log::batch;
-use crate::support::{Start, TestFolder};
+use crate::support::waiting::{eventually, wait_for, wait_until};
+use crate::support::{Start, TestFolder, free_port};
 use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
 use ottla_messages::describe_log_dirs_response::DescribeLogDirsResponse;
 use ottla_messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
@@ -10,39 +11,16 @@ use ottla_messages::update_features_response::UpdateFeaturesResponse;
 use ottla_records::build::BatchSpec;
 use std::net::TcpListener;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long to wait for a move that should not happen.
 const SHORT: Duration = Duration::from_millis(200);
-const TIMEOUT: Duration = Duration::from_secs(60);
 const PROTOCOLS: &str = "PLAINTEXT:PLAINTEXT,EXTRA:PLAINTEXT,OTHER:PLAINTEXT,CONTROLLER:PLAINTEXT";
 
-fn any_port() -> TcpListener {
-    TcpListener::bind("127.0.0.1:0").unwrap()
-}
-
-fn free_port() -> u16 {
-    any_port().local_addr().unwrap().port()
-}
-
 /// Connects as soon as the port is open. The broker answers a change before it takes effect.
+#[track_caller]
 fn connect_when_open(port: u16) -> Client {
-    let until = Instant::now() + TIMEOUT;
-    loop {
-        match Client::connect(("127.0.0.1", port)) {
-            Ok(client) => return client,
-            Err(error) => assert!(Instant::now() < until, "never open: {error}"),
-        }
-        crate::support::pause();
-    }
-}
-
-fn await_that(what: &str, happens: impl Fn() -> bool) {
-    let until = Instant::now() + TIMEOUT;
-    while !happens() {
-        assert!(Instant::now() < until, "never: {what}");
-        crate::support::pause();
-    }
+    eventually(|| Client::connect(("127.0.0.1", port)).ok())
 }
 
 fn told_ports(client: &mut Client) -> Vec<i32> {
@@ -68,7 +46,7 @@ fn listeners_can_be_added_and_removed_without_a_restart() {
     let mut guest = connect_when_open(extra);
     assert!(told_ports(&mut guest).is_empty(), "nobody is told of this listener yet");
 
-    let taken = any_port();
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let taken_port = taken.local_addr().unwrap().port();
     let both = format!("{first},EXTRA://127.0.0.1:{taken_port},OTHER://127.0.0.1:{other}");
     assert_eq!(listen(&both), 0);
@@ -132,12 +110,9 @@ fn a_cordoned_directory_takes_no_new_partitions() {
     write("second");
     assert!(one.join("second-0").exists() && one.join("second-1").exists());
     assert_eq!(cordon("*"), 0);
-    let until = Instant::now() + TIMEOUT;
-    let mut names = (0..)
-        .map(|number| format!("more-{number}"))
-        .take_while(|_| Instant::now() < until);
-    let refused = names.find_map(|name| Some(writer.create_topic(&name, 1, &[]).unwrap()).filter(|code| *code != 0));
-    assert_eq!(refused, Some(38), "no broker takes it");
+    let mut names = (0..).map(|number| format!("more-{number}"));
+    let create = || writer.create_topic(&names.next().unwrap(), 1, &[]).unwrap();
+    assert_eq!(wait_for(create, |code| *code != 0), 38, "no broker takes it");
 }
 
 /// Formats the folder of a single node with the metadata version of an older release.
@@ -192,10 +167,7 @@ fn log_dirs_are_cordoned_only_once_the_metadata_version_supports_it() {
     };
     let answer: UpdateFeaturesResponse = client.call(1, &request).unwrap();
     assert_eq!(answer.error_code, 0, "{answer:?}");
-    let until = Instant::now() + TIMEOUT;
-    while !is_cordoned() {
-        assert!(Instant::now() < until, "it never is");
-    }
+    wait_until(is_cordoned);
 }
 
 /// Total size of the unfinished copies in a log dir.
@@ -224,9 +196,9 @@ fn moves_between_log_dirs_are_throttled() {
     }
     let target = if one.join("t-0").exists() { &two } else { &one };
     assert_eq!(client.move_replica("t", 0, target).unwrap(), 0);
-    await_that("a copy begins", || copied(target) > 0);
+    wait_until(|| copied(target) > 0);
     std::thread::sleep(SHORT);
     assert!(!target.join("t-0").exists(), "a byte a second is too little");
     assert_eq!(client.set_config(BROKER, "", rate, "1000000000").unwrap(), 0);
-    await_that("the log is moved", || target.join("t-0").exists());
+    wait_until(|| target.join("t-0").exists());
 }

@@ -4,14 +4,14 @@
 //! stuck at a batch that is larger than their buffer. The limits are taken from the tables of configuration keys, so a
 //! new one is covered without a change here.
 
-use crate::support::cluster::{Cluster, TIMEOUT, led_by, reassign};
+use crate::support::cluster::{Cluster, led_by, reassign};
 use crate::support::transactional::{Producer, coordinator};
+use crate::support::waiting::wait_until;
 use ottla_config::check::Check;
 use ottla_config::key::{Key, Support, ValueType};
 use ottla_config::keys::broker_keys;
 use std::io::Write;
 use std::process::{Command, Stdio};
-use std::time::Instant;
 
 /// A key whose name contains one of these words is an upper limit, a time limit or the size of a buffer.
 const LIMIT_WORDS: [&str; 7] = [
@@ -106,7 +106,7 @@ fn use_every_part(limits: &[(&str, &str)]) {
     ];
     for (key, value) in configs {
         assert_eq!(client.set_topic_config("t", key, value).unwrap(), 0, "{key}");
-        until(key, || client.topic_config("t", key).unwrap().as_deref() == Some(value));
+        wait_until(|| client.topic_config("t", key).unwrap().as_deref() == Some(value));
     }
 
     let lines = ["a", "b", "c"].map(|letter| format!("key:{}\n", letter.repeat(LINE)));
@@ -134,9 +134,7 @@ fn use_every_part(limits: &[(&str, &str)]) {
 
     // Compaction removes the first record. The last one is in the active segment, so the second one stays.
     let first = ["--partition", "0", "--offset", "earliest", "--max-messages", "1"];
-    until("compaction", || {
-        run_tool(&cluster, "console-consumer", &first, "").starts_with('b')
-    });
+    wait_until(|| run_tool(&cluster, "console-consumer", &first, "").starts_with('b'));
     let as_member = ["--group", "readers", "--from-beginning", "--max-messages", "2"];
     let read = run_tool(&cluster, "console-consumer", &as_member, "");
     assert!(
@@ -155,7 +153,7 @@ fn commit_a_transaction(cluster: &Cluster) {
     let (error, offset) = producer.send(&mut leader, 9, "t", 0);
     assert_eq!(error, 0);
     assert_eq!(producer.end(&mut coordinator, 3, true), 0);
-    until("the marker", || leader.stable_offset("t", 0).unwrap() > offset);
+    wait_until(|| leader.stable_offset("t", 0).unwrap() > offset);
 }
 
 /// Runs a console tool on the topic, and returns its output.
@@ -177,12 +175,4 @@ fn run_tool(cluster: &Cluster, tool: &str, words: &[&str], input: &str) -> Strin
         String::from_utf8_lossy(&output.stderr)
     );
     String::from_utf8(output.stdout).unwrap()
-}
-
-fn until(what: &str, mut has_happened: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !has_happened() {
-        assert!(Instant::now() < deadline, "waited in vain for {what}");
-        crate::support::pause();
-    }
 }

@@ -2,10 +2,11 @@
 //! replicas.
 
 use crate::support::client::Client;
-use crate::support::cluster::{Cluster, DIRS, LONG_TIMEOUTS, TIMEOUT, led_by, reassign};
+use crate::support::cluster::{Cluster, DIRS, LONG_TIMEOUTS, led_by, reassign};
 use crate::support::log::batch;
 use crate::support::roles::CLUSTER;
 use crate::support::transactional::until_ready;
+use crate::support::waiting::{TIMEOUT, wait_for_value};
 use crate::support::{roles, tool};
 use ottla_messages::delete_records_request::DeleteRecordsRequest;
 use ottla_messages::delete_records_response::DeleteRecordsResponse;
@@ -24,7 +25,6 @@ use ottla_messages::{
 use ottla_records::build::BatchSpec;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
-use std::time::Instant;
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -157,17 +157,12 @@ fn the_latest_offset_does_not_go_back_after_a_leader_change() {
     // The new leader does not know yet that all replicas have the records, and the third replica cannot tell it.
     cluster.take(1).kill();
     let mut client = cluster.client(2);
-    let mut told = (OFFSET_NOT_AVAILABLE, -1);
     cluster.broker(3).suspended(|| {
         client.metadata_when(led_by(2)).unwrap();
-        told = client.offset_for("t", 0, LATEST).unwrap();
+        let told = client.offset_for("t", 0, LATEST).unwrap();
         assert!(matches!(told, (OFFSET_NOT_AVAILABLE, _) | (0, 20)), "{told:?}");
     });
-    let until = Instant::now() + TIMEOUT;
-    while told != (0, 20) && Instant::now() < until {
-        told = client.offset_for("t", 0, LATEST).unwrap();
-    }
-    assert_eq!(told, (0, 20));
+    wait_for_value(|| client.offset_for("t", 0, LATEST).unwrap(), (0, 20));
 }
 
 fn commit(client: &mut Client, offset: i64) -> i16 {
@@ -233,10 +228,7 @@ fn below_min_insync_replicas_writes_are_refused_but_reads_work() {
         assert_eq!(set.unwrap(), 0);
     }
     client.metadata_when(in_sync(2)).unwrap();
-    let until = Instant::now() + TIMEOUT;
-    while commit(&mut client, 7) != 0 {
-        assert!(Instant::now() < until, "nobody coordinates the group");
-    }
+    wait_for_value(|| commit(&mut client, 7), 0);
     assert_eq!(write(&mut client, "t", 1), (0, 0));
     cluster.take(2).kill();
     client.metadata_when(in_sync(1)).unwrap();

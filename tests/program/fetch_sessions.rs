@@ -1,8 +1,9 @@
 //! A fetch session reads only the partitions that have changed, and misses no change.
 
 use crate::support::client::{Client, TOPIC, fetch_request};
-use crate::support::cluster::{Cluster, TIMEOUT, led_by};
+use crate::support::cluster::{Cluster, led_by};
 use crate::support::log::batch;
+use crate::support::waiting::wait_until;
 use crate::support::{Start, TestFolder, users};
 use ottla_messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
 use ottla_messages::delete_acls_response::DeleteAclsResponse;
@@ -10,7 +11,6 @@ use ottla_messages::fetch_request::{FetchRequest, ForgottenTopic};
 use ottla_messages::fetch_response::{FetchResponse, PartitionData};
 use ottla_records::build::BatchSpec;
 use ottla_types::ErrorCode;
-use std::time::Instant;
 
 /// A consumer of the topic `t`.
 struct Consumer {
@@ -55,12 +55,10 @@ impl Consumer {
         answers.map(|answer| answer.partition_index).collect()
     }
 
+    #[track_caller]
     fn until(&mut self, expected: impl Fn(&PartitionData) -> bool) {
-        let deadline = Instant::now() + TIMEOUT;
         (self.next.min_bytes, self.next.max_wait_ms) = (1, 20);
-        while !self.fetch().iter().any(&expected) {
-            assert!(Instant::now() < deadline, "the session has missed a change");
-        }
+        wait_until(|| self.fetch().iter().any(&expected));
         self.fetch();
     }
 }

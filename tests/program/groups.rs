@@ -1,6 +1,7 @@
 //! Consumer groups survive `kill -9` of their coordinator: after the restart it continues where it was.
 
 use crate::support::client::{Client, frame};
+use crate::support::waiting::wait_for;
 use crate::support::{Broker, Start, TestFolder};
 use ottla_messages::consumer_group_heartbeat_request as beat;
 use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
@@ -19,16 +20,14 @@ use ottla_messages::offset_fetch_request::OffsetFetchRequest;
 use ottla_messages::offset_fetch_response::OffsetFetchResponse;
 use ottla_messages::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
 use ottla_messages::sync_group_response::SyncGroupResponse;
+use std::fmt::Debug;
 use std::io::Write;
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
 
 const GROUP: &str = "g";
 const TOPIC: &str = "t";
 const PARTITIONS: i32 = 4;
 const MEMBER_ID_REQUIRED: i16 = 79;
-/// Long enough that only a coordinator that never becomes available fails the test.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn start(folder: &TestFolder) -> (Broker, Client) {
     let broker = Start::on(folder.path())
@@ -47,15 +46,9 @@ fn start_with_topic(folder: &TestFolder) -> (Broker, Client) {
 }
 
 /// Repeats a request until the coordinator is available on this broker and has loaded the group.
-fn once_there<A>(mut ask: impl FnMut() -> A, error: impl Fn(&A) -> i16) -> A {
-    let until = Instant::now() + TIMEOUT;
-    loop {
-        let answer = ask();
-        if !(14..=16).contains(&error(&answer)) || Instant::now() > until {
-            return answer;
-        }
-        crate::support::pause();
-    }
+#[track_caller]
+fn once_there<A: Debug>(ask: impl FnMut() -> A, error: impl Fn(&A) -> i16) -> A {
+    wait_for(ask, |answer| !(14..=16).contains(&error(answer)))
 }
 
 /// Joins the group. Returns the member id and the generation.
@@ -243,13 +236,8 @@ fn groups_become_empty_after_ten_thousand_members_disconnect_while_joining() {
         groups: (0..WAVES).map(|wave| format!("doomed-{wave}").into()).collect(),
         ..DescribeGroupsRequest::default()
     };
-    let until = Instant::now() + TIMEOUT;
-    loop {
-        let told: DescribeGroupsResponse = client.call(5, &groups).unwrap();
-        if told.groups.iter().all(|group| group.group_state == "Empty") {
-            break;
-        }
-        assert!(Instant::now() < until, "{told:?}");
-        crate::support::pause();
-    }
+    let describe = || client.call::<_, DescribeGroupsResponse>(5, &groups).unwrap();
+    wait_for(describe, |told| {
+        told.groups.iter().all(|group| group.group_state == "Empty")
+    });
 }

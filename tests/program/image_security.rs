@@ -1,13 +1,10 @@
 //! A security setting in the format of another image either takes effect or stops the start.
 
-use crate::monitoring::free_port;
 use crate::support::certificates::{self, Authority};
 use crate::support::client::Client;
-use crate::support::{Broker, Start, TestFolder, users};
+use crate::support::{Broker, Start, TestFolder, free_port, http, users};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use std::fs;
-use std::io::Write;
-use std::net::TcpStream;
 
 /// Starts a node on free ports. `settings` continue the section `redpanda` of its file.
 fn start(folder: &TestFolder, settings: &str) -> Result<Broker, String> {
@@ -138,7 +135,7 @@ fn a_misspelled_security_variable_stops_every_image() {
 
 #[test]
 fn only_superusers_may_manage_users_even_without_acls() {
-    for (superuser, expected) in [("bob", "200"), ("admin", "403")] {
+    for (superuser, expected) in [("bob", 200), ("admin", 403)] {
         let folder = TestFolder::make();
         let admin_port = free_port();
         let settings = format!("{LISTENER}  admin_api_require_auth: true\n  superusers: [{superuser}]");
@@ -147,16 +144,10 @@ fn only_superusers_may_manage_users_even_without_acls() {
             .argument(&format!("--set=redpanda.rpc_server={{port: {}}}", free_port()))
             .environment("RP_BOOTSTRAP_USER", "bob:secret")
             .start();
-        for (login, status) in [("bob:secret", expected), ("bob:wrong", "401")] {
-            let mut stream = TcpStream::connect(("127.0.0.1", admin_port)).unwrap();
-            let login = BASE64_STANDARD.encode(login);
-            write!(
-                stream,
-                "GET /v1/security/users HTTP/1.1\r\nAuthorization: Basic {login}\r\n\r\n"
-            )
-            .unwrap();
-            let response = std::io::read_to_string(stream).unwrap();
-            assert_eq!(response.split(' ').nth(1), Some(status), "{superuser}: {response}");
+        for (login, status) in [("bob:secret", expected), ("bob:wrong", 401)] {
+            let header = format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode(login));
+            let response = http::call(("127.0.0.1", admin_port), "GET /v1/security/users", &header, "");
+            assert_eq!(response.0, status, "{superuser}: {response:?}");
         }
     }
 }

@@ -3,8 +3,9 @@
 use crate::doctor::{PATIENT, assert_healthy, await_report, doctor};
 use crate::page::{Browser, open};
 use crate::support::client::Client;
-use crate::support::cluster::{Cluster, LONG_TIMEOUTS, TIMEOUT};
+use crate::support::cluster::{Cluster, LONG_TIMEOUTS};
 use crate::support::log::batch;
+use crate::support::waiting::wait_for;
 use crate::support::{Start, TestFolder, tool};
 use ottla_records::BatchSpec;
 use ottla_text::json::Json;
@@ -12,7 +13,6 @@ use ottla_types::ErrorCode;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::time::Instant;
 
 /// Positions in a batch.
 const IN_LENGTH: u64 = 8;
@@ -121,15 +121,11 @@ fn a_running_scrub_is_shown_but_is_no_problem() {
         let start = start.set("log.initial.task.delay.ms", "0");
         start.set("ottla.log.verify.bytes.per.second", "1")
     });
-    let until = Instant::now() + TIMEOUT;
-    loop {
-        let ran = doctor(cluster.broker(1).port, PATIENT);
-        let texts = ["No problems found", "INFO     running scrubs: broker 2 (1 MiB left)"];
-        if ran.code == Some(0) && texts.iter().all(|text| ran.output.contains(text)) {
-            break;
-        }
-        assert!(Instant::now() < until, "{ran:?}");
-    }
+    let texts = ["No problems found", "INFO     running scrubs: broker 2 (1 MiB left)"];
+    let examine = || doctor(cluster.broker(1).port, PATIENT);
+    wait_for(examine, |ran| {
+        ran.code == Some(0) && texts.iter().all(|text| ran.output.contains(text))
+    });
 }
 
 #[test]
@@ -183,12 +179,6 @@ fn overwrite(log_dir: &Path, position: u64) {
 /// Waits until the response has all these texts, and returns it.
 #[track_caller]
 fn await_texts(browser: &Browser, path: &str, texts: &[&str]) -> String {
-    let until = Instant::now() + TIMEOUT;
-    loop {
-        let (_, body) = browser.get(path);
-        if texts.iter().all(|text| body.contains(text)) {
-            return body;
-        }
-        assert!(Instant::now() < until, "{texts:?}: {body}");
-    }
+    let has_all = |body: &String| texts.iter().all(|text| body.contains(text));
+    wait_for(|| browser.get(path).1, has_all)
 }

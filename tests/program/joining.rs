@@ -3,12 +3,11 @@
 
 use crate::support::client::Client;
 use crate::support::roles::CLUSTER;
-use crate::support::{Start, TestFolder, roles};
+use crate::support::{Start, TestFolder, free_port, roles};
 use ottla_messages::init_producer_id_request::InitProducerIdRequest;
 use ottla_messages::init_producer_id_response::InitProducerIdResponse;
 use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use ottla_messages::metadata_response::MetadataResponse;
-use std::net::TcpListener;
 
 const ANOTHER: &str = "AAAAAAAAAAAAAAAAAAAABQ";
 
@@ -134,7 +133,7 @@ fn a_combined_node_tells_the_other_brokers_that_it_shuts_down() {
     let folder = TestFolder::make();
     roles::format(folder.path(), 100, CLUSTER, &["controller"]);
     roles::format(folder.path(), 1, CLUSTER, &["data"]);
-    let controller = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let controller = free_port();
     let both = roles::controller(folder.path())
         .set("process.roles", "broker,controller")
         .set(

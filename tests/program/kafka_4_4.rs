@@ -2,7 +2,7 @@
 //! `protocol-tests/kafka-4.4/`.
 
 use crate::support::client::Client;
-use crate::support::cluster::TIMEOUT;
+use crate::support::waiting::wait_for;
 use crate::support::{Broker, Start, TestFolder};
 use ottla_messages::api_versions_request::ApiVersionsRequest;
 use ottla_messages::api_versions_response::ApiVersionsResponse;
@@ -16,7 +16,6 @@ use ottla_messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRe
 use ottla_messages::update_features_response::UpdateFeaturesResponse;
 use ottla_types::{ErrorCode, Uuid};
 use std::fs;
-use std::time::Instant;
 
 const DYNAMIC_QUORUM: &str = "controller.quorum.bootstrap.servers=127.0.0.1:1";
 const STATIC_QUORUM: &str = "controller.quorum.voters=100@127.0.0.1:1";
@@ -89,15 +88,8 @@ fn a_running_controller_registers_when_the_metadata_lacks_it() {
         endpoint_type: 2,
         ..Default::default()
     };
-    let until = Instant::now() + TIMEOUT;
-    while client
-        .call::<_, DescribeClusterResponse>(1, &request)
-        .unwrap()
-        .brokers
-        .is_empty()
-    {
-        assert!(Instant::now() < until, "the controller never registers");
-    }
+    let describe = || client.call::<_, DescribeClusterResponse>(1, &request).unwrap();
+    wait_for(describe, |cluster| !cluster.brokers.is_empty());
 }
 
 #[test]

@@ -1,8 +1,9 @@
 //! Combinations of limits: the largest value that one setting allows must work in all other parts of the broker.
 
 use crate::support::client::{Client, TOPIC, fetch_request, frame, produce_request};
-use crate::support::cluster::{Cluster, TIMEOUT, led_by, reassign};
+use crate::support::cluster::{Cluster, led_by, reassign};
 use crate::support::log::FIRST_TIMESTAMP;
+use crate::support::waiting::{wait_for, wait_until};
 use crate::support::{Start, TestFolder};
 use bytes::Bytes;
 use ottla_messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
@@ -21,7 +22,6 @@ use ottla_messages::{offset_commit_request as commit, offset_fetch_request as co
 use ottla_records::build::{BatchBuilder, BatchSpec};
 use ottla_records::compress::{Codec, Compression};
 use std::thread;
-use std::time::Instant;
 
 /// The default of `socket.request.max.bytes`.
 const MAX_REQUEST_BYTES: usize = 100 << 20;
@@ -113,7 +113,6 @@ fn the_largest_batch_of_a_topic_is_compacted() {
             );
         }
         // Compaction keeps only the last record of the key, plus the records of the active segment.
-        let until = Instant::now() + TIMEOUT;
         let first = |client: &mut Client| {
             let read = client.fetch(name, 0, 0).unwrap().records.unwrap();
             let ottla_messages::writer::Records::Bytes(read) = read else {
@@ -121,10 +120,7 @@ fn the_largest_batch_of_a_topic_is_compacted() {
             };
             i64::from_be_bytes(read[..8].try_into().unwrap())
         };
-        while first(&mut client) == 0 {
-            assert!(Instant::now() < until, "{limit}: it is never compacted");
-            crate::support::pause();
-        }
+        wait_until(|| first(&mut client) != 0);
     }
     let default = 1_048_588;
     assert_eq!(client.create_topic("usual", 1, &[]).unwrap(), 0);
@@ -207,12 +203,8 @@ fn topics_with_very_long_names_can_be_created_and_deleted() {
         for partition in 0..12 {
             assert_eq!(client.move_replica(&name, partition, dir).unwrap(), 0);
         }
-        let until = Instant::now() + TIMEOUT;
         let is_there = |partition: i32| dir.join(format!("{name}-{partition}")).exists();
-        while !(0..12).all(is_there) {
-            assert!(Instant::now() < until, "it is never moved");
-            crate::support::pause();
-        }
+        wait_until(|| (0..12).all(is_there));
     }
     let (clean, said) = broker.stop();
     assert!(clean, "{said}");
@@ -222,18 +214,13 @@ fn topics_with_very_long_names_can_be_created_and_deleted() {
         assert_eq!(client.fetch(name, 11, 0).unwrap().high_watermark, 1);
         assert_eq!(client.delete_topic(name).unwrap(), 0);
     }
-    let until = Instant::now() + TIMEOUT;
     let is_left = |dir: &std::path::PathBuf| {
         let mut files = std::fs::read_dir(dir).unwrap().flatten();
         files.any(|file| file.file_name().to_string_lossy().starts_with("nnn"))
     };
-    while dirs.iter().any(is_left) {
-        assert!(Instant::now() < until, "its files are never deleted");
-        crate::support::pause();
-    }
+    wait_until(|| !dirs.iter().any(is_left));
 }
 
-#[allow(clippy::too_many_lines)]
 /// Uses the longest string that the protocol allows as group id and as offset metadata, which
 /// `offset.metadata.max.bytes` can permit.
 #[test]
@@ -271,20 +258,14 @@ fn offsets_with_the_longest_group_id_and_metadata_are_all_committed_or_refused()
         }],
         ..Default::default()
     };
-    let until = Instant::now() + TIMEOUT;
-    let mut errors: Vec<i16>;
-    loop {
+    let commit = || {
         let answer: OffsetCommitResponse = client.call(8, &request).unwrap();
-        errors = answer.topics[0]
-            .partitions
-            .iter()
-            .map(|partition| partition.error_code)
-            .collect();
-        // Repeats the commit until the coordinator is available.
-        if !errors.iter().any(|error| [14, 15, 16].contains(error)) || Instant::now() > until {
-            break;
-        }
-    }
+        Vec::from_iter(answer.topics[0].partitions.iter().map(|partition| partition.error_code))
+    };
+    // Repeats the commit until the coordinator is available.
+    let errors = wait_for(commit, |errors| {
+        !errors.iter().any(|error| [14, 15, 16].contains(error))
+    });
     assert!(errors.iter().all(|error| *error == errors[0]), "{errors:?}");
     broker.stop();
     let broker = start().start();
@@ -297,14 +278,8 @@ fn offsets_with_the_longest_group_id_and_metadata_are_all_committed_or_refused()
         }]),
         ..Default::default()
     };
-    let until = Instant::now() + TIMEOUT;
-    let known = loop {
-        let answer: OffsetFetchResponse = client.call(7, &request).unwrap();
-        if answer.error_code == 0 {
-            break answer;
-        }
-        assert!(Instant::now() < until, "{}", answer.error_code);
-    };
+    let fetch = || client.call::<_, OffsetFetchResponse>(7, &request).unwrap();
+    let known = wait_for(fetch, |answer| answer.error_code == 0);
     let offsets = known.topics[0]
         .partitions
         .iter()

@@ -2,8 +2,8 @@
 
 use crate::support::TestFolder;
 use crate::support::client::Client;
-use crate::support::cluster::TIMEOUT;
 use crate::support::log::{batch, read_all};
+use crate::support::waiting::{Deadline, TIMEOUT, wait_for, wait_for_value};
 use ottla_messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_messages::metadata_response::MetadataResponsePartition;
@@ -13,7 +13,6 @@ use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
-use std::time::Instant;
 
 struct Running {
     process: Child,
@@ -87,14 +86,11 @@ impl Running {
 
     /// Waits until no node locks its folder any more.
     fn until_gone(&self) {
-        let until = Instant::now() + TIMEOUT;
+        let deadline = Deadline::after(TIMEOUT);
         for node in ["1", "2", "3", "controller", "controller-101", "controller-102"] {
             let lock = self.folder.join("cluster").join(node).join(".lock");
             // A node that stops cleanly removes its lock file.
-            while File::open(&lock).is_ok_and(|lock| lock.try_lock().is_err()) {
-                assert!(Instant::now() < until, "node {node} is left behind");
-                crate::support::pause();
-            }
+            deadline.wait_until(|| !File::open(&lock).is_ok_and(|lock| lock.try_lock().is_err()));
         }
     }
 }
@@ -141,18 +137,11 @@ fn partition_when(
 }
 
 /// Writes a record to all in-sync replicas.
+#[track_caller]
 fn write(client: &mut Client, name: &str) {
-    let until = Instant::now() + TIMEOUT;
-    loop {
-        let answer = client
-            .produce("t", 0, batch(name, 1, 10, BatchSpec::default()))
-            .unwrap();
-        match answer.error_code {
-            0 => return,
-            // The new leader may learn of its role later than the client.
-            error => assert!(Instant::now() < until, "{name}: error {error}"),
-        }
-    }
+    let records = batch(name, 1, 10, BatchSpec::default());
+    // The new leader may learn of its role later than the client.
+    wait_for_value(|| client.produce("t", 0, records.clone()).unwrap().error_code, 0);
 }
 
 #[test]
@@ -188,12 +177,12 @@ fn each_of_three_controllers_may_fail_and_no_topic_is_lost() {
         for id in 100..103 {
             cluster.tell(&format!("{fault} {id}"), &format!("Controller {id} {has_failed}"));
             let name = format!("{fault}-{id}");
-            let until = Instant::now() + TIMEOUT;
             // An attempt during the election may have been carried out although it failed.
             let done = [ErrorCode::None.code(), ErrorCode::TopicAlreadyExists.code()];
-            while !done.contains(&client.create_topic(&name, 1, &[]).unwrap()) {
-                assert!(Instant::now() < until, "{name} is not created");
-            }
+            wait_for(
+                || client.create_topic(&name, 1, &[]).unwrap(),
+                |code| done.contains(code),
+            );
             created.push(name);
             cluster.tell(&format!("{cure} {id}"), &format!("Controller {id} {is_back}"));
         }

@@ -2,6 +2,7 @@
 
 use crate::support::certificates::Authority;
 use crate::support::client::{BROKER, Client};
+use crate::support::waiting::{Deadline, TIMEOUT};
 use crate::support::{Broker, Start, TestFolder, users};
 use bytes::Bytes;
 use ottla_messages::alter_user_scram_credentials_request::{
@@ -273,12 +274,10 @@ fn a_client_that_does_not_authenticate_again_in_time_is_disconnected() {
     let refused = log_in_as_before(&broker, b"\0alice\0guessed").err();
     let kind = refused.expect("he is nobody").kind();
     assert_eq!(kind, io::ErrorKind::UnexpectedEof, "without an answer");
-    let began = Instant::now();
+    let (began, deadline) = (Instant::now(), Deadline::after(TIMEOUT));
     let before = log_in_as_before(&broker, b"\0alice\0alice-secret").unwrap();
     for mut client in [before, users::come(broker.address(), "alice")] {
-        while client.metadata().is_ok() {
-            assert!(began.elapsed() < Duration::from_secs(60), "he is still served");
-        }
+        deadline.wait_until(|| client.metadata().is_err());
         assert!(began.elapsed() >= Duration::from_secs(1), "{:?}", began.elapsed());
     }
 }

@@ -1,6 +1,7 @@
 //! Tests our own consumer as a group member, with the classic and the new protocol.
 
 use crate::support::client::Client;
+use crate::support::waiting::{Deadline, TIMEOUT};
 use crate::support::{Start, TestFolder};
 use ottla_client::client::consumer::settings::ConsumerSettings;
 use ottla_client::client::consumer::{AssignmentChange, Consumer};
@@ -10,8 +11,6 @@ use std::time::Duration;
 
 const ALL: [i32; 4] = [0, 1, 2, 3];
 const TURN: Duration = Duration::from_millis(20);
-/// Long enough that only a group that never becomes stable fails the test.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Reader {
     consumer: Consumer,
@@ -51,7 +50,7 @@ impl Reader {
 }
 
 async fn is_shared_out(readers: &mut [Reader]) {
-    let until = Instant::now() + TIMEOUT;
+    let deadline = Deadline::after(TIMEOUT);
     loop {
         for reader in &mut *readers {
             reader.poll().await;
@@ -61,7 +60,7 @@ async fn is_shared_out(readers: &mut [Reader]) {
         if count == ALL.len() && all == BTreeSet::from(ALL) && readers.iter().all(|reader| !reader.has.is_empty()) {
             return;
         }
-        assert!(Instant::now() < until, "the group does not settle");
+        deadline.check("the group does not settle");
     }
 }
 

@@ -1,9 +1,10 @@
 //! Tests `ottla --memory`: a broker that keeps its data only in memory and loses it when it stops.
 
 use crate::support::client::Client;
+use crate::support::waiting::Deadline;
 use crate::support::{Broker, Start};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 fn start() -> Broker {
     let start = Start::bare().set("listeners", "PLAINTEXT://127.0.0.1:0");
@@ -63,10 +64,6 @@ fn a_deleted_topic_gives_its_memory_back_at_once() {
         entries.any(|entry| entry.file_name().to_string_lossy().starts_with("t-0"))
     };
     // On a disk, deleted logs stay for a minute, which is twice as long.
-    let until = Instant::now() + Duration::from_secs(30);
-    while is_left() {
-        assert!(Instant::now() < until, "it is still there");
-        crate::support::pause();
-    }
+    Deadline::after(Duration::from_secs(30)).wait_until(|| !is_left());
     broker.stop();
 }

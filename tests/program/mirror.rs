@@ -2,11 +2,11 @@
 
 use crate::support::client::Client;
 use crate::support::cluster::Cluster;
-use crate::support::combined::eventually;
 use crate::support::log::{FIRST_TIMESTAMP, batch, read_all, read_committed, records_of};
 use crate::support::transactional::Producer;
 use crate::support::users::AUTHORIZER;
-use crate::support::{Broker, Start, TestFolder, tool};
+use crate::support::waiting::{eventually, wait_for, wait_for_value, wait_until};
+use crate::support::{Broker, Start, TestFolder, http, tool};
 use ottla_messages::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource, AlterableConfig};
 use ottla_messages::alter_configs_response::AlterConfigsResponse;
 use ottla_messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
@@ -15,8 +15,6 @@ use ottla_records::compress::Compression;
 use ottla_records::{BatchBuilder, BatchSpec};
 use ottla_types::ErrorCode;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Child;
 
@@ -72,14 +70,8 @@ fn a_mirror_follows_topics_partitions_configs_and_log_starts() {
     old.ask("configs --alter --topic t --delete-config segment.ms --add-config flush.ms=5");
     old.create("later", &[]);
     for (topic, partition) in [("t", 1), ("t", 0), ("later", 0), ("expired", 0)] {
-        eventually(|| {
-            (old.client
-                .produce(topic, partition, record("k", Some("v")))
-                .unwrap()
-                .error_code
-                == 0)
-                .then_some(())
-        });
+        let write = || old.client.produce(topic, partition, record("k", Some("v"))).unwrap();
+        wait_for(write, |answer| answer.error_code == 0);
         until_same(&mut old, &mut new, topic, partition);
     }
     old.delete_before("t", 7);
@@ -112,7 +104,7 @@ fn only_its_mirror_writes_a_topic_until_the_promotion_and_never_after_it() {
         ErrorCode::PolicyViolation.code()
     );
     assert_eq!(early.end(&mut new.client, 5, false), 0);
-    eventually(|| new.ask("transactions list").contains("CompleteAbort").then_some(()));
+    wait_until(|| new.ask("transactions list").contains("CompleteAbort"));
 
     forgotten.suspend();
     old.write("t", "last");
@@ -233,7 +225,7 @@ fn a_first_copy_that_retention_overtakes_begins_later_even_after_a_restart() {
     let large = || batch("k", 1, 100_000, BatchSpec::default());
     (0..3).for_each(|_| drop(old.client.produce("t", 0, large()).unwrap()));
     assert_eq!(producer.end(&mut old.client, 5, true), 0);
-    eventually(|| (old.client.stable_offset("t", 0).unwrap() == 5).then_some(()));
+    wait_for_value(|| old.client.stable_offset("t", 0).unwrap(), 5);
     old.write("t", "kept");
     let slow = Mirror::start(&old, port, "--max-rate 1 --replication-factor 3");
     eventually(|| copied(&cluster).filter(|offsets| *offsets == (0..1)));
@@ -332,7 +324,7 @@ fn a_mirror_keeps_all_that_its_source_keeps() {
     new.create("own", &[("retention.ms", "1")]);
     for end in 1..=2 {
         new.write("own", "old");
-        eventually(|| (new.client.offset_for("own", 0, -2).unwrap().1 == end).then_some(()));
+        wait_for_value(|| new.client.offset_for("own", 0, -2).unwrap().1, end);
     }
     ends_with(&old, &new, "verify", 0, "2 equal records");
 
@@ -565,7 +557,7 @@ fn old_gaps_are_passed_unless_a_tombstone_was_missed() {
     let mirror = Mirror::start(&old, new.broker.port, "");
     mirror.until_printed("deleted-0 has stopped: Only the target has the record at offset 0");
     let end = old.client.offset_for("replaced", 0, -1).unwrap();
-    eventually(|| (new.client.offset_for("replaced", 0, -1).unwrap() == end).then_some(()));
+    wait_for_value(|| new.client.offset_for("replaced", 0, -1).unwrap(), end);
     ends_with(&old, &new, "verify --topics replaced", 0, "are equal");
 }
 
@@ -630,11 +622,7 @@ fn a_mirror_needs_only_to_read_the_source_and_copies_acls_on_request() {
     let mirror = Mirror::start(&old, new.broker.port, "--acls");
     mirror.until_printed("The ACLs of the cluster itself are not copied");
     mirror.until_printed("Copied 4 ACL(s).");
-    eventually(|| {
-        new.ask("acls --list --topic orders")
-            .contains("User:shop")
-            .then_some(())
-    });
+    wait_until(|| new.ask("acls --list --topic orders").contains("User:shop"));
     new.client.allow("broker", cluster_action, (4, "kafka-cluster"));
     ends_with(&old, &new, "run", 1, "A mirror needs the permission ClusterAction");
 }
@@ -673,7 +661,7 @@ fn the_lock_of_a_cut_over_is_not_copied_and_hidden_groups_are_a_problem() {
         0,
         "denies User:guest to write logs-audit is copied",
     );
-    eventually(|| new.ask("acls --list --topic logs-audit").contains("DENY").then_some(()));
+    wait_until(|| new.ask("acls --list --topic logs-audit").contains("DENY"));
     let listed = eventually(|| Some(new.ask("acls --list --topic orders")).filter(|acls| acls.contains("User:banned")));
     assert!(
         listed.contains("User:evil") && !listed.contains("User:shop, host=*, operation=WRITE, permissionType=DENY"),
@@ -838,12 +826,8 @@ impl Mirror {
     #[track_caller]
     fn until_metric(&self, line: &str) {
         let address = self.until_printed("Metrics are at http://").replace("/metrics", "");
-        eventually(|| {
-            let (mut stream, mut text) = (TcpStream::connect(&address).ok()?, String::new());
-            stream.write_all(b"GET /metrics HTTP/1.1\r\n\r\n").ok()?;
-            stream.read_to_string(&mut text).ok()?;
-            text.lines().any(|found| found == line).then_some(())
-        });
+        let scrape = || http::exchange(&address, "GET /metrics HTTP/1.1\r\n\r\n");
+        wait_until(|| scrape().is_ok_and(|(_, text)| text.lines().any(|found| found == line)));
     }
 }
 

@@ -2,7 +2,8 @@
 
 use crate::quotas;
 use crate::support::client::{Client, fetch_request, produce_request};
-use crate::support::{Broker, Start, TestFolder, roles, users};
+use crate::support::waiting::{Deadline, wait_until};
+use crate::support::{Broker, Start, TestFolder, free_port, http, roles, users};
 use ottla_messages::fetch_request::FetchRequest;
 use ottla_messages::fetch_response::FetchResponse;
 use ottla_messages::produce_response::ProduceResponse;
@@ -22,12 +23,6 @@ pub struct Watched {
     _folder: TestFolder,
 }
 
-/// A free port, which stays reserved until the tests end.
-pub fn free_port() -> u16 {
-    // Without the reservation, another test could get the port before the broker binds it.
-    Box::leak(Box::new(ottla_system::PortReservation::new().unwrap())).port
-}
-
 pub fn start() -> Watched {
     let folder = TestFolder::make();
     let http = free_port();
@@ -42,19 +37,12 @@ pub fn start() -> Watched {
 }
 
 impl Watched {
-    fn exchange(&self, request: &str) -> String {
-        let mut stream = TcpStream::connect(("127.0.0.1", self.http)).unwrap();
-        stream.write_all(request.as_bytes()).unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        answer
+    fn exchange(&self, request: &str) -> http::Response {
+        http::exchange(("127.0.0.1", self.http), request).unwrap()
     }
 
-    fn get(&self, path: &str) -> (u16, String) {
-        let answer = self.exchange(&format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n"));
-        let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
-        let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-        (status, body.to_owned())
+    fn get(&self, path: &str) -> http::Response {
+        http::get(("127.0.0.1", self.http), path)
     }
 
     /// Returns the value of each sample, by name with labels.
@@ -112,7 +100,7 @@ fn the_heap_in_use_rises_and_falls_with_the_number_of_partitions() {
     let full = heap();
     assert!(full > empty + 1e6, "{empty} and {full}");
     assert_eq!(client.delete_topic("wide").unwrap(), 0);
-    crate::support::combined::eventually(|| (heap() < full - 5e5).then_some(()));
+    wait_until(|| heap() < full - 5e5);
 }
 
 #[test]
@@ -336,13 +324,9 @@ fn a_running_broker_is_healthy_and_invalid_http_requests_are_refused() {
     assert_eq!(watched.get("/health"), (200, "ok\n".to_owned()));
     assert_eq!(watched.get("/nothing").0, 404);
     let from_elsewhere = watched.exchange("GET /metrics HTTP/1.1\r\nHost: evil.example\r\n\r\n");
-    assert!(from_elsewhere.starts_with("HTTP/1.1 403 "), "{from_elsewhere}");
-    assert!(
-        watched
-            .exchange("DELETE / HTTP/1.1\r\n\r\n")
-            .starts_with("HTTP/1.1 405 ")
-    );
-    assert!(watched.exchange("\0\0\0\u{7}").starts_with("HTTP/1.1 400 "));
+    assert_eq!(from_elsewhere.0, 403, "{from_elsewhere:?}");
+    assert_eq!(watched.exchange("DELETE / HTTP/1.1\r\n\r\n").0, 405);
+    assert_eq!(watched.exchange("\0\0\0\u{7}").0, 400);
 }
 
 /// Health checks must be answered quickly even if hundreds of connections send nothing and closed ones are replaced at
@@ -390,7 +374,7 @@ fn a_probe_may_send_its_request_late_although_many_connections_are_silent() {
     assert_eq!(watched.get("/health").0, 200);
     for mut probe in silent {
         probe.write_all(b"GET /health HTTP/1.1\r\n\r\n").unwrap();
-        assert!(std::io::read_to_string(probe).unwrap().starts_with("HTTP/1.1 200"));
+        assert_eq!(http::receive(probe).unwrap().0, 200);
     }
 }
 
@@ -434,21 +418,16 @@ fn foreign_web_pages_cannot_read_data_by_dns_rebinding() {
     let start = Start::on(folder.path()).set("advertised.listeners", "PLAINTEXT://kafka.example:9092");
     let start = start.set("ottla.http.client.listener.name", "PLAINTEXT");
     let broker = start.argument("--http").argument(&format!("{own}:{http}")).start();
-    let status = |host: &str, path: &str| {
-        let mut stream = TcpStream::connect((own, http)).unwrap();
-        write!(stream, "GET {path} HTTP/1.1\r\nHost: {host}\r\n\r\n").unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        answer.split(' ').nth(1).unwrap().to_owned()
-    };
+    let status =
+        |host: &str, path: &str| http::call((own, http), &format!("GET {path}"), &format!("Host: {host}\r\n"), "").0;
     let by_address = format!("{own}:{http}");
     for (host, path, expected) in [
-        ("evil.example", "/api/cluster", "403"),
-        ("evil.example:8080", "/api/traffic", "403"),
-        ("evil.example", "/", "403"),
-        ("evil.example", "/health", "200"),
-        ("kafka.example:8080", "/api/cluster", "200"),
-        (&by_address, "/api/cluster", "200"),
+        ("evil.example", "/api/cluster", 403),
+        ("evil.example:8080", "/api/traffic", 403),
+        ("evil.example", "/", 403),
+        ("evil.example", "/health", 200),
+        ("kafka.example:8080", "/api/cluster", 200),
+        (&by_address, "/api/cluster", 200),
     ] {
         assert_eq!(status(host, path), expected, "{host} {path}");
     }
@@ -459,10 +438,7 @@ fn foreign_web_pages_cannot_read_data_by_dns_rebinding() {
 fn health_checks_may_use_head_requests() {
     let watched = start();
     let answer = watched.exchange("HEAD /health HTTP/1.1\r\nHost: localhost\r\n\r\n");
-    assert!(
-        answer.starts_with("HTTP/1.1 200 ") && answer.ends_with("\r\n\r\n"),
-        "{answer}"
-    );
+    assert_eq!(answer, (200, String::new()));
 }
 
 #[test]
@@ -476,10 +452,7 @@ fn a_broker_that_waits_for_its_controller_is_unhealthy() {
         http,
         _folder: folder,
     };
-    let until = Instant::now() + Duration::from_secs(30);
-    while TcpStream::connect(("127.0.0.1", http)).is_err() && Instant::now() < until {
-        crate::support::pause();
-    }
+    Deadline::after(Duration::from_secs(30)).wait_until(|| TcpStream::connect(("127.0.0.1", http)).is_ok());
     assert_eq!(watched.get("/health"), (503, "The node is starting.\n".to_owned()));
 }
 
@@ -507,7 +480,8 @@ fn a_restarted_broker_is_unhealthy_until_its_old_session_expires() {
         let start = broker(http);
         move || start.start()
     });
-    let is_well = || health(http).is_some_and(|answer| answer.starts_with("HTTP/1.1 200 "));
+    let health = || http::exchange(("127.0.0.1", http), "GET /health HTTP/1.1\r\n\r\n");
+    let is_well = || matches!(health(), Ok((200, _)));
     while !is_well() {
         assert!(!restarted.is_finished() || is_well(), "it serves, and does not say so");
     }
@@ -515,18 +489,9 @@ fn a_restarted_broker_is_unhealthy_until_its_old_session_expires() {
     let after = dead.elapsed();
     assert!(after >= Duration::from_secs(1), "well after {after:?}");
     let broker = restarted.join().unwrap();
-    assert!(health(http).unwrap().starts_with("HTTP/1.1 200 "));
+    assert_eq!(health().unwrap().0, 200);
     broker.stop();
     controller.stop();
-}
-
-/// The response to a health check, or `None` if the port is closed.
-fn health(port: u16) -> Option<String> {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
-    stream.write_all(b"GET /health HTTP/1.1\r\n\r\n").ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).ok()?;
-    Some(answer)
 }
 
 #[test]

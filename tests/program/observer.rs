@@ -4,7 +4,7 @@
 //! `KEEP=1` keeps the folders, and `KAFKA_VERSION` selects the release of the controllers.
 
 use crate::remote_log::{first_high_watermark, observe};
-use crate::support::combined::eventually;
+use crate::support::waiting::eventually;
 use ottla_client::peers::connection::Connection;
 use ottla_config::BrokerConfig;
 use ottla_config::voters::Address;

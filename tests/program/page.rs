@@ -1,14 +1,12 @@
 //! The login, the permissions and the data of the web page. `compat/tests/test_page.py` tests the page itself, in a
 //! browser.
 
-use crate::monitoring::free_port;
 use crate::support::certificates::{self, Authority};
 use crate::support::client::Client;
-use crate::support::cluster::TIMEOUT;
-use crate::support::combined::eventually;
 use crate::support::log::batch;
 use crate::support::transactional::{Producer, until_ready};
-use crate::support::{Broker, Start, TestFolder, users};
+use crate::support::waiting::{eventually, wait_for, wait_until};
+use crate::support::{Broker, Start, TestFolder, free_port, http, users};
 use crate::{share_groups, streams_groups};
 use ottla_decisions::auth::scram::Mechanism;
 use ottla_messages::alter_user_scram_credentials_request::{
@@ -25,8 +23,6 @@ use ottla_records::{BatchBuilder, Codec};
 use ottla_text::json::Json;
 use serde_json::{Value, json};
 use std::io::{Read, Write};
-use std::net::TcpStream;
-use std::time::Instant;
 
 /// Kafka's codes for ACLs.
 const TOPIC: i8 = 2;
@@ -74,19 +70,9 @@ impl Browser {
         start.argument("--http").argument(&format!("127.0.0.1:{}", self.port))
     }
 
-    fn send(&self, request_line: &str, headers: &str, body: &str) -> (u16, String) {
-        let token = &self.token;
-        let length = body.len();
-        let request = format!(
-            "{request_line} HTTP/1.1\r\nHost: localhost:1\r\nAuthorization: Bearer {token}\r\n{headers}\
-             Content-Length: {length}\r\n\r\n{body}"
-        );
-        let mut stream = TcpStream::connect(("127.0.0.1", self.port)).unwrap();
-        stream.write_all(request.as_bytes()).unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-        (head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned())
+    fn send(&self, call: &str, headers: &str, body: &str) -> (u16, String) {
+        let headers = format!("Host: localhost:1\r\nAuthorization: Bearer {}\r\n{headers}", self.token);
+        http::call(("127.0.0.1", self.port), call, &headers, body)
     }
 
     pub fn get(&self, path: &str) -> (u16, String) {
@@ -182,10 +168,7 @@ fn a_user_sees_and_changes_only_what_acls_allow() {
         );
     }
     // A broker lists no groups until it has loaded all partitions of the new topic `__consumer_offsets`.
-    let until = Instant::now() + TIMEOUT;
-    while !admin.get("/api/groups").1.contains("readable") {
-        assert!(Instant::now() < until, "the group is not listed");
-    }
+    wait_for(|| admin.get("/api/groups").1, |groups| groups.contains("readable"));
     assert!(!alice.get("/api/groups").1.contains("readable"));
     client.allow("alice", READ, (GROUP, "g"));
     let rewind = |topic: &str| format!(r#"{{"group":"g","topic":{topic},"to":"earliest"}}"#);
@@ -436,13 +419,7 @@ fn the_newest_messages_are_found_even_if_most_offsets_have_none() {
         let records = records.finish(Compression::of(Codec::None));
         assert_eq!(client.produce("t", 0, records).unwrap().error_code, 0);
     }
-    let until = Instant::now() + TIMEOUT;
-    while !browser.get("/api/messages?topic=t").1.contains("oldest") {
-        assert!(
-            Instant::now() < until,
-            "the first page never reaches the oldest message"
-        );
-    }
+    wait_until(|| browser.get("/api/messages?topic=t").1.contains("oldest"));
 }
 
 #[test]

@@ -1,15 +1,13 @@
 //! Tests our own producer.
 
 use crate::support::client::Client;
+use crate::support::waiting::wait_for_value;
 use crate::support::{Start, TestFolder, transactional};
 use ottla_client::client::producer::settings::ProducerSettings;
 use ottla_client::client::producer::{Outgoing, Producer};
-use std::time::{Duration, Instant};
 
 const TOPIC: &str = "t";
 const NAME: &str = "transactions";
-/// Long enough that only a transaction that stays open fails the test.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn record(value: &[u8]) -> Outgoing<'_> {
     Outgoing {
@@ -38,19 +36,13 @@ async fn send(producer: &Producer, values: &[&[u8]]) {
 }
 
 /// Waits until the log ends at this offset (markers count) and no transaction is open.
+#[track_caller]
 fn ends_with(client: &mut Client, end: i64) {
-    let until = Instant::now() + TIMEOUT;
-    loop {
-        let found = (
-            client.stable_offset(TOPIC, 0).unwrap(),
-            client.offset_for(TOPIC, 0, -1).unwrap().1,
-        );
-        if found == (end, end) {
-            return;
-        }
-        assert!(Instant::now() < until, "{found:?} instead of {end}");
-        crate::support::pause();
-    }
+    let ends = || {
+        let stable = client.stable_offset(TOPIC, 0).unwrap();
+        (stable, client.offset_for(TOPIC, 0, -1).unwrap().1)
+    };
+    wait_for_value(ends, (end, end));
 }
 
 #[tokio::test(flavor = "multi_thread")]

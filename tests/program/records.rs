@@ -1,6 +1,7 @@
 //! Console producer and consumer while brokers are killed and users interrupt them.
 
-use crate::support::cluster::{Cluster, TIMEOUT};
+use crate::support::cluster::Cluster;
+use crate::support::waiting::{TIMEOUT, wait_until};
 use crate::support::{Start, TestFolder};
 use ottla_messages::metadata_response::MetadataResponse;
 use rustix::process::Signal;
@@ -259,7 +260,6 @@ fn a_consumer_continues_at_its_position_when_the_coordinator_dies() {
     assert_eq!(next(), "b");
     assert!(dead.elapsed() < TIMEOUT / 2, "it waited for the dead one");
     // Waits until the new coordinator has the consumer's latest offset.
-    let until = Instant::now() + TIMEOUT;
     let described = || {
         run("consumer-groups", &["--describe", "--group", "g"])
             .output()
@@ -270,9 +270,7 @@ fn a_consumer_continues_at_its_position_when_the_coordinator_dies() {
         let said = String::from_utf8(said).unwrap();
         said.lines().any(|line| line.split_whitespace().nth(3) == Some("2"))
     };
-    while !is_known(described()) {
-        assert!(Instant::now() < until, "it never commits again");
-    }
+    wait_until(|| is_known(described()));
     writeln!(input, "c").unwrap();
     assert_eq!(next(), "c");
     drop(input);

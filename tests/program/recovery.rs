@@ -2,9 +2,10 @@
 
 use crate::support::client::{Client, produce_request};
 use crate::support::cluster::{led_by, reassign};
-use crate::support::combined::{Nodes, eventually};
+use crate::support::combined::Nodes;
 use crate::support::log::{batch, numbered};
 use crate::support::transactional::Producer;
+use crate::support::waiting::{eventually, wait_for_value};
 use crate::support::{Broker, Start, TestFolder, tool};
 use bytes::Bytes;
 use ottla_messages::produce_response::ProduceResponse;
@@ -157,7 +158,7 @@ fn a_producer_can_abort_a_transaction_that_has_timed_out_after_a_downgrade() {
     let mut producer = Producer::with_timeout(&mut client, "p", 1_500);
     assert_eq!(producer.send(&mut client, 12, "t", 0), (0, 0));
     change_features(&broker, "downgrade --feature transaction.version=1");
-    eventually(|| (client.stable_offset("t", 0).unwrap() == 2).then_some(()));
+    wait_for_value(|| client.stable_offset("t", 0).unwrap(), 2);
     assert_eq!(producer.end(&mut client, 5, false), 0);
     assert_eq!(producer.add(&mut client, "t", 0), 0);
     assert_eq!(producer.send(&mut client, 11, "t", 0), (0, 2));

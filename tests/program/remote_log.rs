@@ -1,6 +1,6 @@
 //! Tests a broker's copy of the metadata log against fake controllers, whose responses each test chooses.
 
-use crate::support::TestFolder;
+use crate::support::{TestFolder, free_port};
 use bytes::Bytes;
 use ottla_config::BrokerConfig;
 use ottla_decisions::metadata::{MetadataRecord, MetadataVersion};
@@ -296,9 +296,7 @@ async fn a_controller_keeps_committed_records_from_a_faulty_leader_also_after_a_
 #[tokio::test]
 async fn an_observer_works_if_one_of_the_bootstrap_controllers_is_down() {
     let folder = Folder(TestFolder::make());
-    let gone = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let port = gone.local_addr().unwrap().port();
-    drop(gone);
+    let port = free_port();
     let controller = Controller::start((1, 1)).await;
     controller.change(|says| (says.batches, says.high_watermark) = (vec![batch(0, 1)], 1));
     let log = folder.follow(&[port, controller.port]);

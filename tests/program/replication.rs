@@ -1,9 +1,10 @@
 //! Replication between several brokers: followers must have what the leader has.
 
-use crate::monitoring::free_port;
 use crate::support::client::{Client, fetch_request, produce_request};
-use crate::support::cluster::{Cluster, LONG_TIMEOUTS, TIMEOUT, led_by, reassign};
+use crate::support::cluster::{Cluster, LONG_TIMEOUTS, led_by, reassign};
+use crate::support::free_port;
 use crate::support::log::{batch, read_all};
+use crate::support::waiting::{Deadline, TIMEOUT, wait_until};
 use ottla_messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
 use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_messages::describe_producers_request::{DescribeProducersRequest, TopicRequest};
@@ -18,7 +19,6 @@ use ottla_messages::produce_request::ProduceRequest;
 use ottla_messages::produce_response::ProduceResponse;
 use ottla_records::build::BatchSpec;
 use std::io::ErrorKind;
-use std::time::Instant;
 
 /// Produces records that only the leader acknowledges (`acks=1`).
 fn produce(client: &mut Client, topic: &str, name: &str, records: usize) -> i64 {
@@ -336,9 +336,9 @@ fn a_follower_moves_to_another_log_directory_while_records_come() {
     cluster.until_same(1, 2, "t");
     let [from, to] = cluster.dirs(2, "t");
     assert_eq!(cluster.client(2).move_replica("t", 0, &to).unwrap(), 0);
-    let until = Instant::now() + TIMEOUT;
+    let deadline = Deadline::after(TIMEOUT);
     while from.join("t-0").exists() || !to.join("t-0").exists() {
-        assert!(Instant::now() < until, "it is never moved");
+        deadline.check("it is never moved");
         produce(&mut client, "t", "more", 10);
     }
     produce(&mut client, "t", "last", 10);
@@ -391,11 +391,8 @@ fn a_consumer_is_not_sent_to_a_replica_that_lacks_its_listener() {
     });
     cluster.create_topic("t", &[1, 2]);
     let mut inside = cluster.client(1);
-    let until = Instant::now() + TIMEOUT;
     produce(&mut inside, "t", "all", 10);
-    while inside.fetch_in("rack-2", "t", 0, 0).unwrap().preferred_read_replica != 2 {
-        assert!(Instant::now() < until, "the follower is never preferred");
-    }
+    wait_until(|| inside.fetch_in("rack-2", "t", 0, 0).unwrap().preferred_read_replica == 2);
     let mut outside = Client::connect(("127.0.0.1", port)).unwrap();
     assert_eq!(
         outside.fetch_in("rack-2", "t", 0, 0).unwrap().preferred_read_replica,
@@ -414,20 +411,13 @@ fn a_consumer_reads_from_the_replica_in_its_rack() {
     cluster.until_same(1, 2, "t");
     // The preferred replica depends on `broker.rack` of each broker.
     for (rack, preferred) in [("rack-2", 2), ("rack-1", -1), ("nowhere", -1), ("", -1)] {
-        let until = Instant::now() + TIMEOUT;
-        loop {
+        // The leader learns of the follower's progress with its next Fetch.
+        wait_until(|| {
             let found = client.fetch_in(rack, "t", 0, 10).unwrap();
             assert_eq!(found.error_code, 0);
-            // The leader learns of the follower's progress with its next Fetch.
-            if found.preferred_read_replica == preferred {
-                break;
-            }
-            assert!(Instant::now() < until, "{rack}: {found:?}");
-        }
+            found.preferred_read_replica == preferred
+        });
     }
     let mut close = cluster.client(2);
-    let until = Instant::now() + TIMEOUT;
-    while close.fetch_in("rack-2", "t", 0, 0).unwrap().records.unwrap().is_empty() {
-        assert!(Instant::now() < until, "the follower gives no records");
-    }
+    wait_until(|| !close.fetch_in("rack-2", "t", 0, 0).unwrap().records.unwrap().is_empty());
 }

@@ -2,10 +2,10 @@
 
 use crate::support::client::{Client, produce_request};
 use crate::support::cluster::Cluster;
-use crate::support::combined::eventually;
 use crate::support::log::{FIRST_TIMESTAMP, batch, content, numbered, read_all, read_committed, records_of};
 use crate::support::transactional::Producer;
 use crate::support::users::AUTHORIZER;
+use crate::support::waiting::{eventually, wait_for_value, wait_until};
 use crate::support::{Broker, Start, TestFolder, tool};
 use bytes::Bytes;
 use ottla_messages::produce_response::ProduceResponse;
@@ -76,7 +76,7 @@ fn transactions_keep_their_outcome_and_new_producers_go_on() {
         );
         assert_eq!(producer.send(client, 12, "t", 0), (0, 8));
         assert_eq!(producer.end(client, 5, true), 0);
-        eventually(|| (client.stable_offset("t", 0).unwrap() == 10).then_some(()));
+        wait_for_value(|| client.stable_offset("t", 0).unwrap(), 10);
         assert_eq!(
             read_committed(client, "t", 0).unwrap(),
             ["old", "committed", "new", "r"]
@@ -116,7 +116,7 @@ fn followers_begin_at_the_restored_offset_and_a_new_leader_resumes() {
             .eq(all.iter().map(content))
     );
     cluster.start_broker(first.leader_id);
-    eventually(|| (partition(cluster.client(leader)).isr_nodes.len() == 3).then_some(()));
+    wait_for_value(|| partition(cluster.client(leader)).isr_nodes.len(), 3);
 }
 
 #[test]
@@ -139,13 +139,13 @@ fn what_a_broker_has_tiered_is_restored_and_tiered_again() {
     for _ in 0..4 {
         assert_eq!(client.produce("t", 0, plain(0, 300_000)).unwrap().error_code, 0);
     }
-    eventually(|| tiered_offset(&old).contains("t:0:5").then_some(()));
+    wait_until(|| tiered_offset(&old).contains("t:0:5"));
     let written = read_all(&mut client, "t", 0).unwrap().batches;
     old.kill();
 
     let (_new_folder, new, mut client) = single(&settings);
     tier.restore(&new, "--offsets 0:2-", 0, "remote.storage.enable=true");
-    eventually(|| tiered_offset(&new).contains("t:0:3").then_some(()));
+    wait_until(|| tiered_offset(&new).contains("t:0:3"));
     tier.restore(&new, "--offsets 0:2-", 0, DONE);
     assert!(read_all(&mut client, "t", 0).unwrap().batches == written[1..3]);
 }

@@ -1,8 +1,9 @@
 //! Share groups on real brokers. Apache Kafka's own tests of them run in `compat/kafka-tests`.
 
 use crate::support::client::Client;
-use crate::support::cluster::{Cluster, TIMEOUT};
+use crate::support::cluster::Cluster;
 use crate::support::log::batch;
+use crate::support::waiting::{eventually, wait_for};
 use crate::support::{Start, TestFolder, tool};
 use ottla_messages::alter_share_group_offsets_request as alter;
 use ottla_messages::alter_share_group_offsets_response::AlterShareGroupOffsetsResponse;
@@ -22,7 +23,6 @@ use ottla_messages::writer::Records;
 use ottla_records::batch::batches;
 use ottla_records::build::BatchSpec;
 use ottla_types::Uuid;
-use std::time::Instant;
 
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
@@ -123,14 +123,8 @@ pub fn coordinator(client: &mut Client) -> i32 {
         key: "g".into(),
         ..Default::default()
     };
-    let until = Instant::now() + TIMEOUT;
-    loop {
-        let answer: FindCoordinatorResponse = client.call(3, &request).unwrap();
-        if answer.error_code == 0 {
-            return answer.node_id;
-        }
-        assert!(Instant::now() < until, "{answer:?}");
-    }
+    let find = || client.call::<_, FindCoordinatorResponse>(3, &request).unwrap();
+    wait_for(find, |answer| answer.error_code == 0).node_id
 }
 
 /// Lets the group begin at offset 0. The client must be connected to its coordinator.
@@ -150,14 +144,10 @@ fn rewind_partition(client: &mut Client, partition_index: i32) {
         group_id: "g".into(),
         topics: vec![topic],
     };
-    let until = Instant::now() + TIMEOUT;
-    loop {
-        let answer: AlterShareGroupOffsetsResponse = client.call(0, &request).unwrap();
-        if answer.error_code == 0 && answer.responses[0].partitions[0].error_code == 0 {
-            return;
-        }
-        assert!(Instant::now() < until, "{answer:?}");
-    }
+    let alter = || client.call::<_, AlterShareGroupOffsetsResponse>(0, &request).unwrap();
+    wait_for(alter, |answer| {
+        answer.error_code == 0 && answer.responses[0].partitions[0].error_code == 0
+    });
 }
 
 fn fill(client: &mut Client) {
@@ -207,10 +197,7 @@ fn acknowledgements_survive_the_pruning_of_their_log_and_a_kill() {
     consumer.acknowledge(&[ACCEPT, RELEASE, ACCEPT]);
     let mut offset_for = |timestamp| client.offset_for("__share_group_state", 0, timestamp).unwrap().1;
     let written = offset_for(-1);
-    let until = Instant::now() + TIMEOUT;
-    while offset_for(-2) < written - 1 {
-        assert!(Instant::now() < until, "the log is never pruned");
-    }
+    wait_for(|| offset_for(-2), |start| *start >= written - 1);
     broker.kill();
 
     let broker = start();
@@ -322,18 +309,11 @@ fn join(client: &mut Client) -> Vec<i32> {
         subscribed_topic_names: Some(vec!["t".into()]),
         ..Default::default()
     };
-    let until = Instant::now() + TIMEOUT;
-    loop {
+    eventually(|| {
         let answer: ShareGroupHeartbeatResponse = client.call(1, &request).unwrap();
-        assert!(Instant::now() < until, "{answer:?}");
         request.member_epoch = answer.member_epoch;
-        if let Some(topic) = answer
-            .assignment
-            .and_then(|all| all.topic_partitions.into_iter().next())
-        {
-            return topic.partitions;
-        }
-    }
+        Some(answer.assignment?.topic_partitions.into_iter().next()?.partitions)
+    })
 }
 
 #[test]
@@ -389,8 +369,7 @@ fn a_request_for_too_many_partitions_is_refused() {
 
 /// The value and the headers of the first dead letters in `dlq.g`.
 fn dead_letters(client: &mut Client, count: usize) -> Vec<String> {
-    let until = Instant::now() + TIMEOUT;
-    loop {
+    let read = || {
         let mut letters = Vec::new();
         let data = client.fetch("dlq.g", 0, 0).unwrap();
         if let Some(Records::Bytes(bytes)) = &data.records {
@@ -407,11 +386,9 @@ fn dead_letters(client: &mut Client, count: usize) -> Vec<String> {
                 read.unwrap();
             }
         }
-        if letters.len() >= count {
-            return letters;
-        }
-        assert!(Instant::now() < until, "{data:?}");
-    }
+        letters
+    };
+    wait_for(read, |letters| letters.len() >= count)
 }
 
 fn switch_dead_letters_on(client: &mut Client, port: u16) {

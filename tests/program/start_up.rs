@@ -2,12 +2,13 @@
 //! Minor problems cause only a warning.
 
 use crate::support::client::Client;
+use crate::support::waiting::wait_for;
 use crate::support::{Start, TestFolder};
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Output};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Checks that a start was refused, and returns the error message.
 #[track_caller]
@@ -240,11 +241,7 @@ fn await_folders(prefix: &str, dirs: &[&Path], count: usize) {
         let names = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name());
         names.filter(|name| name.to_string_lossy().starts_with(prefix)).count()
     };
-    let until = Instant::now() + Duration::from_secs(60);
-    while dirs.iter().map(there).sum::<usize>() < count {
-        assert!(Instant::now() < until, "no {count} folders {prefix}");
-        crate::support::pause();
-    }
+    wait_for(|| dirs.iter().map(there).sum::<usize>(), |found| *found >= count);
 }
 
 #[test]

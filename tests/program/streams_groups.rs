@@ -2,15 +2,14 @@
 
 use crate::share_groups::coordinator;
 use crate::support::client::Client;
-use crate::support::cluster::{Cluster, TIMEOUT};
-use crate::support::combined::eventually;
+use crate::support::cluster::Cluster;
+use crate::support::waiting::{eventually, wait_for};
 use crate::support::{Start, TestFolder, tool};
 use ottla_messages::streams_group_heartbeat_request::{
     KeyValue, StreamsGroupHeartbeatRequest as Request, Subtopology, TopicInfo, Topology,
 };
 use ottla_messages::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse as Response;
 use ottla_types::ErrorCode;
-use std::time::Instant;
 
 const NO_DELAY: (&str, &str) = ("group.streams.initial.rebalance.delay.ms", "0");
 
@@ -49,15 +48,9 @@ fn changelog(name: &str, policy: &str) -> TopicInfo {
 }
 
 /// Repeats the heartbeat until its response is as expected.
+#[track_caller]
 pub fn repeat(client: &mut Client, request: &Request, is_expected: impl Fn(&Response) -> bool) -> Response {
-    let until = Instant::now() + TIMEOUT;
-    loop {
-        let response: Response = client.call(0, request).unwrap();
-        if is_expected(&response) {
-            return response;
-        }
-        assert!(Instant::now() < until, "{response:?}");
-    }
+    wait_for(|| client.call(0, request).unwrap(), is_expected)
 }
 
 pub fn has_tasks(response: &Response) -> bool {

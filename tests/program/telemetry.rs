@@ -1,8 +1,7 @@
 //! The export of the metrics that clients push. `compat/tests/test_telemetry.py` has real clients.
 
-use crate::monitoring::free_port;
 use crate::support::client::Client;
-use crate::support::{Start, TestFolder};
+use crate::support::{Start, TestFolder, free_address, http};
 use ottla_messages::api_versions_request::ApiVersionsRequest;
 use ottla_messages::api_versions_response::ApiVersionsResponse;
 use ottla_messages::get_telemetry_subscriptions_request::GetTelemetrySubscriptionsRequest;
@@ -10,8 +9,8 @@ use ottla_messages::get_telemetry_subscriptions_response::GetTelemetrySubscripti
 use ottla_messages::push_telemetry_request::PushTelemetryRequest;
 use ottla_messages::push_telemetry_response::PushTelemetryResponse;
 use ottla_records::compress::{Codec, Compression, compress};
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::io::{BufRead, BufReader, Read};
+use std::net::TcpListener;
 
 /// The resource type of subscriptions.
 const CLIENT_METRICS: i8 = 16;
@@ -52,7 +51,7 @@ fn is_advertised(client: &mut Client) -> bool {
 #[test]
 fn subscribed_metrics_are_shown_to_prometheus_and_sent_to_the_collector() {
     let folder = TestFolder::make();
-    let http = format!("127.0.0.1:{}", free_port());
+    let http = free_address();
     let collector = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/v1/metrics", collector.local_addr().unwrap());
     let start = Start::on(folder.path()).set("ottla.telemetry.otlp.endpoint", &url);
@@ -68,12 +67,7 @@ fn subscribed_metrics_are_shown_to_prometheus_and_sent_to_the_collector() {
     let metrics = [gauge("org.apache.kafka.wanted", 2.5), gauge("other", 1.0)].concat();
     assert_eq!(push(&mut client, &metrics), 0);
 
-    let mut scraper = TcpStream::connect(&http).unwrap();
-    let mut page = String::new();
-    scraper
-        .write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n")
-        .unwrap();
-    scraper.read_to_string(&mut page).unwrap();
+    let (_, page) = http::get(&http, "/metrics");
     let sample = page.lines().find(|line| line.starts_with("org_apache_kafka_wanted{"));
     assert!(
         sample.is_some_and(|line| line.contains("User:ANONYMOUS") && line.ends_with(" 2.5")),
@@ -98,7 +92,7 @@ fn subscribed_metrics_are_shown_to_prometheus_and_sent_to_the_collector() {
 #[test]
 fn metrics_that_are_too_large_when_decompressed_are_refused() {
     let folder = TestFolder::make();
-    let http = format!("127.0.0.1:{}", free_port());
+    let http = free_address();
     let start = Start::on(folder.path()).set("telemetry.max.bytes", "1000");
     let broker = start.set("ottla.http.listener", &http).start();
     let mut client = Client::connect(broker.address()).unwrap();

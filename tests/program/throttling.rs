@@ -1,8 +1,9 @@
 //! Reassigned partitions are copied no faster than the replication throttle allows, without delaying other partitions.
 
 use crate::support::client::{BROKER, Client};
-use crate::support::cluster::{Cluster, TIMEOUT, reassign};
+use crate::support::cluster::{Cluster, reassign};
 use crate::support::log::batch;
+use crate::support::waiting::{Deadline, TIMEOUT};
 use ottla_messages::metadata_response::MetadataResponse;
 use ottla_records::build::BatchSpec;
 use std::time::{Duration, Instant};
@@ -91,21 +92,18 @@ fn replication_does_not_exceed_the_throttled_rate() {
     limit(&mut client, &RATES, RATE);
     throttle(&mut client, "t", LISTS[0], "*");
     throttle(&mut client, "t", LISTS[1], "*");
-    let began = Instant::now();
+    let (began, deadline) = (Instant::now(), Deadline::after(TIMEOUT));
     reassign(&mut client, "t", &[1, 2]);
     let all = cluster.log(1, "t").len();
-    loop {
+    let copied = || {
         let copied = cluster.log(2, "t").len();
         let passed = began.elapsed();
         // Bursts of a second's worth are allowed, and a batch is never split.
         let allowed = (passed + Duration::from_secs(1)).as_millis() as usize * RATE / 1_000 + 2 * PIECE;
         assert!(copied <= allowed, "{copied} bytes after {passed:?}");
-        if copied == all {
-            return;
-        }
-        assert!(passed < TIMEOUT, "it is never copied: {copied} of {all} bytes");
-        crate::support::pause();
-    }
+        copied
+    };
+    deadline.wait_for(copied, |copied| *copied == all);
 }
 
 #[test]

@@ -4,6 +4,7 @@
 use crate::support::certificates::{Authority, Identity, connect, connect_as, connect_by, connect_in, known};
 use crate::support::client::{BROKER, Client, frame};
 use crate::support::log::batch;
+use crate::support::waiting::wait_for;
 use crate::support::{Broker, Start, TestFolder, roles};
 use ottla_messages::metadata_request::MetadataRequest;
 use ottla_messages::metadata_response::MetadataResponse;
@@ -22,10 +23,8 @@ use std::collections::HashSet;
 use std::io;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::time::{Duration, Instant};
 
 const CHANGE_CIPHER_SPEC: u8 = 20;
-const TIMEOUT: Duration = Duration::from_secs(60);
 const HOSTS: [&str; 2] = ["localhost", "127.0.0.1"];
 
 /// A trusted certificate authority, and a folder.
@@ -467,16 +466,7 @@ fn a_new_keystore_is_used_without_a_restart_unless_it_is_invalid() {
 
     let next = world.authority.sign("broker", &HOSTS).save(&world.folder, "next.pem");
     assert_eq!(set(&next), 0);
-    let await_other = |than: &[u8]| {
-        let until = Instant::now() + TIMEOUT;
-        loop {
-            let now = shown(&world, &broker);
-            if now != than {
-                return now;
-            }
-            assert!(Instant::now() < until, "the certificate stays the same");
-        }
-    };
+    let await_other = |than: &[u8]| wait_for(|| shown(&world, &broker), |now| now != than);
     let second = await_other(&first);
     world.authority.sign("broker", &HOSTS).save(&world.folder, "next.pem");
     assert_eq!(set(&next), 0, "the same location again: the file is read again");

@@ -1,9 +1,10 @@
 //! Transactions from the view of partition leaders, tested over sockets with a real process.
 
 use crate::support::client::{Client, produce_request};
-use crate::support::cluster::{Cluster, TIMEOUT, led_by};
+use crate::support::cluster::{Cluster, led_by};
 use crate::support::log::{batch, numbered, read_committed};
 use crate::support::transactional::{Producer, until_ready};
+use crate::support::waiting::{wait_for_value, wait_until};
 use crate::support::{Start, TestFolder};
 use ottla_messages::metadata_response::MetadataResponse;
 use ottla_messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
@@ -13,7 +14,6 @@ use ottla_messages::produce_response::ProduceResponse;
 use ottla_messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
 use ottla_messages::write_txn_markers_response::WriteTxnMarkersResponse;
 use ottla_records::build::BatchSpec;
-use std::time::Instant;
 
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const REQUEST_TIMED_OUT: i16 = 7;
@@ -175,10 +175,7 @@ fn read_committed_returns_committed_records_but_no_aborted_ones() {
             assert_eq!(producer.end(&mut client, ending, committed), 0);
         }
     }
-    let until = Instant::now() + TIMEOUT;
-    while client.stable_offset("t", 0).unwrap() != 8 {
-        assert!(Instant::now() < until);
-    }
+    wait_for_value(|| client.stable_offset("t", 0).unwrap(), 8);
     assert_eq!(read_committed(&mut client, "t", 0).unwrap(), ["11 true", "12 true"]);
 }
 
@@ -248,10 +245,7 @@ fn offsets_of_an_open_transaction_stay_pending_after_a_crash() {
         }
         assert_eq!(producer.end(&mut client, 5, is_committed), 0);
         before = if is_committed { offset } else { before };
-        let until = Instant::now() + TIMEOUT;
-        while committed(&mut client, true) != (0, before) {
-            assert!(Instant::now() < until, "{offset} is still open");
-        }
+        wait_for_value(|| committed(&mut client, true), (0, before));
     }
 }
 
@@ -305,10 +299,7 @@ fn read_committed_returns_exactly_the_committed_records_after_a_leader_dies() {
         }
         assert_eq!(producer.end(&mut coordinator, 5, committed), 0);
     }
-    let until = Instant::now() + TIMEOUT;
-    while client.stable_offset("t", 0).unwrap() != client.offset_for("t", 0, -1).unwrap().1 {
-        assert!(Instant::now() < until, "the last marker does not come");
-    }
+    wait_until(|| client.stable_offset("t", 0).unwrap() == client.offset_for("t", 0, -1).unwrap().1);
     assert_eq!(read_committed(&mut client, "t", 0).unwrap(), expected);
     // The follower that copied the records must have the same log.
     cluster.until_same(leads, 1, "t");

@@ -1,5 +1,6 @@
 //! A blocking Kafka client with one connection. All requests have a long timeout.
 
+use crate::support::waiting::{Deadline, TIMEOUT};
 use bytes::Bytes;
 use ottla_messages::alter_replica_log_dirs_request::AlterReplicaLogDirsRequest;
 use ottla_messages::alter_replica_log_dirs_response::AlterReplicaLogDirsResponse;
@@ -36,10 +37,7 @@ use std::io;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
-/// Request timeout, long enough that only a broker that hangs fails the test.
-const TIMEOUT: Duration = Duration::from_secs(60);
 /// Resource types of configs.
 pub const TOPIC: i8 = 2;
 pub const BROKER: i8 = 4;
@@ -173,17 +171,9 @@ impl<S: Read + Write> Client<S> {
 
     /// Requests metadata until it is as expected.
     pub fn metadata_when(&mut self, expected: impl Fn(&MetadataResponse) -> bool) -> io::Result<MetadataResponse> {
-        let until = Instant::now() + TIMEOUT;
-        loop {
-            let metadata = self.metadata()?;
-            if expected(&metadata) {
-                return Ok(metadata);
-            }
-            if Instant::now() > until {
-                return Err(io::Error::other(format!("never as expected: {metadata:?}")));
-            }
-            crate::support::pause();
-        }
+        let is_final = |answer: &io::Result<_>| answer.as_ref().map_or(true, &expected);
+        let last = Deadline::after(TIMEOUT).poll(|| self.metadata(), is_final);
+        last.unwrap_or_else(|last| Err(io::Error::other(format!("never as expected: {last:?}"))))
     }
 
     /// Creates a topic and returns its error code.

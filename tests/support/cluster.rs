@@ -2,6 +2,7 @@
 
 use crate::support::client::Client;
 use crate::support::roles::CLUSTER;
+use crate::support::waiting::wait_for;
 use crate::support::{Broker, Start, TestFolder, roles};
 use ottla_messages::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
 use ottla_messages::alter_partition_reassignments_response::AlterPartitionReassignmentsResponse;
@@ -10,10 +11,6 @@ use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_messages::metadata_response::MetadataResponse;
 use ottla_messages::{alter_partition_reassignments_request as reassign, create_topics_request as create};
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
-
-/// Long enough that only a follower that does not fetch at all fails the test.
-pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Settings that keep followers in sync while they are paused.
 pub const LONG_TIMEOUTS: [(&str, &str); 2] = [
@@ -86,12 +83,9 @@ impl Cluster {
     }
 
     /// Waits until the log of the topic's only partition has this many bytes.
+    #[track_caller]
     pub fn until_appended(&self, node: i32, topic: &str, bytes: usize) {
-        let until = Instant::now() + TIMEOUT;
-        while self.log(node, topic).len() < bytes {
-            assert!(Instant::now() < until, "{bytes} bytes are never appended");
-            crate::support::pause();
-        }
+        wait_for(|| self.log(node, topic).len(), |length| *length >= bytes);
     }
 
     pub fn client(&self, node: i32) -> Client {
@@ -146,21 +140,13 @@ impl Cluster {
     }
 
     /// Waits until the follower's log is identical to the leader's.
+    #[track_caller]
     pub fn until_same(&self, leader: i32, follower: i32, topic: &str) {
-        let until = Instant::now() + TIMEOUT;
-        loop {
-            let theirs = self.log(leader, topic);
-            let own = self.log(follower, topic);
-            if theirs == own && !own.is_empty() {
-                return;
-            }
-            let lengths = (theirs.len(), own.len());
-            assert!(
-                Instant::now() < until,
-                "{follower} does not follow {leader}: {lengths:?} bytes"
-            );
-            crate::support::pause();
-        }
+        let compare = || {
+            let (theirs, own) = (self.log(leader, topic), self.log(follower, topic));
+            (theirs == own, theirs.len(), own.len())
+        };
+        wait_for(compare, |(is_same, length, _)| *is_same && *length > 0);
     }
 }
 

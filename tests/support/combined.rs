@@ -1,8 +1,8 @@
 //! Three processes that are both brokers and controllers.
 
 use crate::support::client::Client;
-use crate::support::cluster::TIMEOUT;
 use crate::support::roles::CLUSTER;
+use crate::support::waiting::eventually;
 use crate::support::{Broker, Start, TestFolder, tool};
 use bytes::Bytes;
 use ottla_messages::metadata_response::{MetadataResponse, MetadataResponsePartition};
@@ -10,7 +10,6 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 /// The nodes 1, 2 and 3.
 pub struct Nodes {
@@ -150,17 +149,5 @@ impl Nodes {
             .current_dir(self.folder.path())
             .status();
         assert!(status.unwrap().success(), "{line}");
-    }
-}
-
-#[track_caller]
-pub fn eventually<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
-    let until = Instant::now() + TIMEOUT;
-    loop {
-        if let Some(result) = attempt() {
-            return result;
-        }
-        assert!(Instant::now() < until, "it never succeeds");
-        std::thread::sleep(Duration::from_millis(20));
     }
 }

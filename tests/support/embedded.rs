@@ -1,9 +1,9 @@
 //! A cluster in the process of the test, with its control API and simple clients.
 
 use crate::support::client::Client;
-use crate::support::combined::eventually;
 use crate::support::log::read_all;
 use crate::support::transactional::until_ready;
+use crate::support::waiting::eventually;
 use bytes::Bytes;
 use ottla::{Builder, Cluster, Error};
 use ottla_messages::Message;

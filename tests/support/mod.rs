@@ -6,6 +6,7 @@ pub mod cluster;
 pub mod combined;
 #[cfg(not(schedules))]
 pub mod embedded;
+pub mod http;
 pub mod log;
 pub mod provider;
 pub mod random;
@@ -14,14 +15,16 @@ pub mod terminal;
 pub mod tool;
 pub mod transactional;
 pub mod users;
+pub mod waiting;
 
+use crate::support::waiting::Deadline;
 use rustix::process::{Resource, Rlimit, setrlimit};
 use std::io::{BufRead, BufReader, Read};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tempfile::TempDir;
 
 /// A temporary directory that is deleted when it is dropped.
@@ -194,9 +197,14 @@ impl Start {
     }
 }
 
-/// Comes between two looks at a condition. Without it, a test that waits would take a core from its brokers.
-pub fn pause() {
-    std::thread::sleep(Duration::from_millis(5));
+/// A free port, which stays reserved until the tests end.
+pub fn free_port() -> u16 {
+    // Without the reservation, another test could get the port before the broker binds it.
+    Box::leak(Box::new(ottla_system::PortReservation::new().unwrap())).port
+}
+
+pub fn free_address() -> String {
+    format!("127.0.0.1:{}", free_port())
 }
 
 fn port_in(line: &str) -> Option<u16> {
@@ -318,14 +326,11 @@ impl Broker {
 
     /// Waits until the process exits by itself. Returns whether it succeeded, and its log.
     pub fn ended(mut self, timeout: Duration) -> (bool, String) {
-        let until = Instant::now() + timeout;
-        while Instant::now() < until {
-            if let Some(status) = self.child.try_wait().expect("a child can be waited for") {
-                return (status.success(), self.said());
-            }
-            pause();
+        let exit = || self.child.try_wait().expect("a child can be waited for");
+        match Deadline::after(timeout).poll(exit, Option::is_some) {
+            Ok(Some(status)) => (status.success(), self.said()),
+            _ => (false, format!("it goes on: {}", self.kill())),
         }
-        (false, format!("it goes on: {}", self.kill()))
     }
 
     /// Waits for the end of the process and returns its standard error. A panic in any task fails the test.

@@ -2,6 +2,7 @@
 
 use crate::support::client::{Client, produce_request};
 use crate::support::log::{batch, numbered};
+use crate::support::waiting::wait_for;
 use ottla_messages::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
 use ottla_messages::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
 use ottla_messages::end_txn_request::EndTxnRequest;
@@ -17,11 +18,9 @@ use ottla_messages::txn_offset_commit_request::{
 use ottla_messages::txn_offset_commit_response::TxnOffsetCommitResponse;
 use ottla_records::build::BatchSpec;
 use std::collections::HashMap;
+use std::fmt::Debug;
 use std::io;
-use std::time::{Duration, Instant};
 
-/// Long enough that only a broker that never gets ready fails the test.
-const TIMEOUT: Duration = Duration::from_secs(60);
 /// Errors after which a request is retried: the leader or coordinator is not ready, missing or on another broker, or
 /// the previous transaction is still ending.
 const AGAIN: [i16; 6] = [6, 14, 15, 16, 19, 51];
@@ -36,16 +35,9 @@ pub struct Producer {
 }
 
 /// Repeats a request until it succeeds or fails with a permanent error.
-pub fn until_ready<T>(mut ask: impl FnMut() -> (i16, T)) -> (i16, T) {
-    let until = Instant::now() + TIMEOUT;
-    loop {
-        let (code, answer) = ask();
-        if !AGAIN.contains(&code) {
-            return (code, answer);
-        }
-        assert!(Instant::now() < until, "error {code} for too long");
-        crate::support::pause();
-    }
+#[track_caller]
+pub fn until_ready<T: Debug>(ask: impl FnMut() -> (i16, T)) -> (i16, T) {
+    wait_for(ask, |(code, _)| !AGAIN.contains(code))
 }
 
 /// Finds the coordinator of a transactional id.

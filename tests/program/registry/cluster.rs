@@ -1,7 +1,7 @@
 //! Several nodes: concurrent writers, failovers, and the clusters for tests.
 
 use super::*;
-use crate::support::combined::{Nodes, eventually};
+use crate::support::combined::Nodes;
 use crate::support::embedded::Controlled;
 use crate::support::{TestFolder, tool};
 use ottla_embedded::Cluster;
@@ -85,7 +85,7 @@ fn without_its_topic_a_node_serves_what_it_knows_and_never_says_not_found() {
     assert_eq!(rest.code("POST /subjects/s/versions", &schema("b")), 50001);
     assert_eq!(rest.get("/subjects/s/versions/latest")["id"], id);
     nodes.run(&[3]);
-    eventually(|| (rest.code("POST /subjects/s/versions", &schema("b")) == 200).then_some(()));
+    wait_for_value(|| rest.code("POST /subjects/s/versions", &schema("b")), 200);
 }
 
 #[test]
@@ -152,9 +152,8 @@ fn finds_what_it_has_missed(nodes: &Nodes, paused: i32) -> bool {
     let stream = nodes.node(paused).suspended(|| {
         let other = Rest::of(nodes.node(paused % 3 + 1));
         let id = eventually(|| other.send("POST /subjects/s/versions", &schema("b"))?.1["id"].as_i64());
-        let mut stream = TcpStream::connect(("127.0.0.1", Rest::of(nodes.node(paused)).port)).unwrap();
-        write!(stream, "GET /schemas/ids/{id} HTTP/1.1\r\n\r\n").unwrap();
-        stream
+        let address = ("127.0.0.1", Rest::of(nodes.node(paused)).port);
+        http::send(address, &format!("GET /schemas/ids/{id} HTTP/1.1\r\n\r\n")).unwrap()
     });
-    std::io::read_to_string(stream).unwrap().starts_with("HTTP/1.1 200")
+    matches!(http::receive(stream), Ok((200, _)))
 }

@@ -8,7 +8,8 @@ mod records;
 mod security;
 mod topic;
 
-use crate::support::{Broker, Start};
+use crate::support::waiting::{eventually, wait_for_value};
+use crate::support::{Broker, Start, http};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
@@ -60,16 +61,13 @@ impl Rest {
         } else {
             body.to_string()
         };
-        let request = format!(
-            "{request} HTTP/1.1\r\n{}Content-Length: {}\r\n\r\n{body}",
-            self.headers,
-            body.len()
-        );
-        stream.write_all(request.as_bytes()).ok()?;
+        stream
+            .write_all(http::request(request, &self.headers, &body).as_bytes())
+            .ok()?;
         let mut response = String::new();
         let _ = stream.read_to_string(&mut response);
-        let (head, body) = response.split_once("\r\n\r\n")?;
-        Some((head.split(' ').nth(1)?.parse().ok()?, serde_json::from_str(body).ok()?))
+        let (status, body) = http::parse(&response)?;
+        Some((status, serde_json::from_str(&body).ok()?))
     }
 
     fn send(&self, request: &str, body: &Value) -> Option<(u16, Value)> {

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::support::client::Client;
-use crate::support::combined::eventually;
 use crate::support::embedded::Controlled;
 use crate::support::{TestFolder, tool};
 use ottla_embedded::Cluster;
@@ -91,7 +90,7 @@ fn nothing_is_written_while_confluents_group_has_members() {
         broker.port
     );
     let member = member.split(' ').fold(Start::bare(), Start::argument).begin();
-    let until = |code| eventually(|| (rest.code("PUT /config", &json!({"normalize": true})) == code).then_some(()));
+    let until = |code| wait_for_value(|| rest.code("PUT /config", &json!({"normalize": true})), code);
     until(42205);
     assert_eq!(rest.register("s", &schema("a")), 1);
     member.stop();

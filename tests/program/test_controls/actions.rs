@@ -2,9 +2,9 @@
 
 use crate::streams_groups;
 use crate::support::client::Client;
-use crate::support::combined::eventually;
 use crate::support::embedded::{Controlled, commit, coordinator, read, record, write};
 use crate::support::transactional::{Producer, until_ready};
+use crate::support::waiting::eventually;
 use ottla::Cluster;
 use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use ottla_messages::heartbeat_request::HeartbeatRequest;

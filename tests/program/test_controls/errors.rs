@@ -2,8 +2,8 @@
 
 use crate::streams_groups;
 use crate::support::client::{Client, fetch_request, produce_request};
-use crate::support::combined::eventually;
 use crate::support::embedded::{Controlled, coordinator, record, topic_id, write};
+use crate::support::waiting::{eventually, wait_until};
 use ottla_messages::*;
 use serde_json::{Value, json};
 
@@ -118,7 +118,7 @@ fn an_error_in_a_share_session_acquires_and_acknowledges_nothing_and_the_session
     coordinator(&mut client);
     let mut rewind = new!(alter_share_group_offsets_request::AlterShareGroupOffsetsRequest { group_id: "g".into() });
     list!(rewind.topics { topic_name: "t".into(), partitions: vec![Default::default()] });
-    eventually(|| ask(&mut client, 0, &rewind).first_error().is_none().then_some(()));
+    wait_until(|| ask(&mut client, 0, &rewind).first_error().is_none());
     let mut request = new!(ShareFetchRequest {
         group_id: Some("g".into()),
         member_id: Some("m".into()),

@@ -1,8 +1,8 @@
 //! Brokers inside of the test's own process.
 
 use crate::support::TestFolder;
-use crate::support::combined::eventually;
 use crate::support::embedded::{Controlled, connect, coordinator, read, record, write};
+use crate::support::waiting::{eventually, wait_until};
 use crate::test_controls::actions::join_group;
 use ottla::{Cluster, Error, ErrorCode, Fault, NodeError, NodeState};
 use std::io::{Read, Write};
@@ -86,7 +86,7 @@ fn a_node_that_loses_its_log_dir_ends_alone() {
     std::fs::rename(folder.join("data"), folder.join("gone")).unwrap();
     std::fs::write(folder.join("data"), "").unwrap();
     let _ = (client.create_topic("u", 1, &[]), client.produce("u", 0, record("a=1")));
-    eventually(|| (cluster.nodes()[0].state == NodeState::Dead).then_some(()));
+    wait_until(|| cluster.nodes()[0].state == NodeState::Dead);
     assert!(matches!(eventually(|| cluster.failure()), Error::Node { id: 1, .. }));
 }
 

@@ -2,7 +2,7 @@
 
 use crate::support::client::Client;
 use crate::support::embedded::{connect, record};
-use crate::support::{Start, TestFolder, tool, users};
+use crate::support::{Start, TestFolder, free_port, http, tool, users};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -46,16 +46,8 @@ impl Program {
     }
 
     fn call(&self, call: &str, headers: &str, body: &str) -> (u16, Value) {
-        let mut stream = TcpStream::connect(self.after("controls are at http://")).unwrap();
-        write!(
-            stream,
-            "{call} HTTP/1.0\r\n{headers}Content-Length: {}\r\n\r\n{body}",
-            body.len()
-        )
-        .unwrap();
-        let response = std::io::read_to_string(stream).unwrap();
-        let (head, body) = response.split_once("\r\n\r\n").unwrap();
-        (head[9..12].parse().unwrap(), serde_json::from_str(body).unwrap())
+        let (status, body) = http::call(self.after("controls are at http://"), call, headers, body);
+        (status, serde_json::from_str(&body).unwrap())
     }
 
     /// Returns the rest of the output.
@@ -211,24 +203,12 @@ fn the_nodes_of_ottla_cluster_are_killed_through_the_api_and_restarted_through_t
 #[test]
 fn a_secured_broker_is_controlled_without_a_login_and_stays_secured() {
     let folder = TestFolder::make();
-    let port = ottla_system::PortReservation::new().unwrap();
-    let arguments = [format!("--test-controls={}", port.port), "--topic=t".to_owned()];
-    let broker = arguments
-        .iter()
-        .fold(users::broker(folder.path()), |start, it| start.argument(it))
-        .start();
+    let port = free_port();
+    let start = users::broker(folder.path()).argument(&format!("--test-controls={port}"));
+    let broker = start.argument("--topic=t").start();
     let post = |path: &str, body: &str| {
-        let mut stream = TcpStream::connect(("127.0.0.1", port.port)).unwrap();
-        write!(
-            stream,
-            "POST /v1/{path} HTTP/1.0\r\n{JSON}Content-Length: {}\r\n\r\n{body}",
-            body.len()
-        )
-        .unwrap();
-        assert!(
-            std::io::read_to_string(stream).unwrap().starts_with("HTTP/1.0 20"),
-            "{path}"
-        );
+        let (status, _) = http::call(("127.0.0.1", port), &format!("POST /v1/{path}"), JSON, body);
+        assert!(matches!(status, 200..210), "{path}: {status}");
     };
     post("reset", "");
     post("actions/move-coordinator", r#"{"group": "g", "to": 1}"#);

@@ -15,7 +15,7 @@ fn an_outage_of_the_store_loses_nothing_and_is_logged_once() {
     let (broker, mut client) = site.start(&[]);
     create(&mut client, 1, &[("retention.bytes", "3000000")]);
     write(&mut client, 0, 10);
-    eventually(|| (site.metric("remotecopyerrors_total") > 10).then_some(()));
+    wait_until(|| site.metric("remotecopyerrors_total") > 10);
     assert_eq!(site.metric("remotecopylagsegments"), 3);
     assert_serves(&mut client, 0..10);
     let doctor = tool::run(&format!("doctor --bootstrap-server 127.0.0.1:{}", broker.port));
@@ -35,7 +35,7 @@ fn a_second_outage_is_logged_although_the_first_one_has_just_ended() {
     let fail_to_copy = |client: &mut Client| {
         let before = site.metric("remotecopyerrors_total");
         write(client, 0, 6);
-        eventually(|| (site.metric("remotecopyerrors_total") > before + 3).then_some(()));
+        wait_until(|| site.metric("remotecopyerrors_total") > before + 3);
     };
     site.break_store();
     fail_to_copy(&mut client);
@@ -55,7 +55,7 @@ fn nothing_is_copied_into_the_folder_under_a_missing_mount() {
     let (_broker, mut client) = site.start_with_records(&[]);
     fs::rename(site.store(), site.folder.join("away")).unwrap();
     write(&mut client, 0, 3);
-    eventually(|| (site.metric("remotecopyerrors_total") > 0).then_some(()));
+    wait_until(|| site.metric("remotecopyerrors_total") > 0);
     site.repair_store();
     await_offset(&mut client, EARLIEST_LOCAL, 12);
     assert_serves(&mut client, 0..13);
@@ -67,14 +67,14 @@ fn a_missing_mount_is_also_noticed_by_deletions_and_when_no_copy_is_left() {
     let (broker, mut client) = site.start_with_records(&[]);
     fs::rename(site.store(), site.folder.join("away")).unwrap();
     assert_eq!(client.delete_records("t", 0, 9).unwrap(), Ok(9));
-    eventually(|| (site.metric("remotedeleteerrors_total") > 0).then_some(()));
+    wait_until(|| site.metric("remotedeleteerrors_total") > 0);
     site.repair_store();
-    eventually(|| files(&site.store(), "").is_empty().then_some(()));
+    wait_until(|| files(&site.store(), "").is_empty());
     broker.stop();
     fs::remove_file(site.store()).unwrap();
     let (_broker, mut client) = site.start(&[]);
     write(&mut client, 0, 3);
-    eventually(|| (site.metric("remotecopyerrors_total") > 0).then_some(()));
+    wait_until(|| site.metric("remotecopyerrors_total") > 0);
     site.repair_store();
     await_offset(&mut client, EARLIEST_LOCAL, 12);
     assert_serves(&mut client, 9..13);
@@ -96,11 +96,7 @@ fn the_doctor_tells_if_the_metadata_cannot_be_written_and_the_log_if_it_is_lost(
     });
     write(&mut client, 0, 3);
     let doctor = || tool::run(&format!("doctor --bootstrap-server 127.0.0.1:{}", broker.port)).output;
-    eventually(|| {
-        doctor()
-            .contains("__remote_log_metadata cannot be written")
-            .then_some(())
-    });
+    wait_until(|| doctor().contains("__remote_log_metadata cannot be written"));
     client.delete_topic("__remote_log_metadata").unwrap();
     broker.kill();
     let (broker, mut client) = site.start(&[]);
@@ -119,7 +115,7 @@ fn a_deleted_topic_leaves_no_objects_even_if_the_store_and_the_broker_fail() {
     let old = files(&site.store(), "");
     assert_eq!(old.len(), 9);
     let (_broker, mut client) = site.start_with_records(&[]);
-    eventually(|| old.iter().all(|path| !path.exists()).then_some(()));
+    wait_until(|| old.iter().all(|path| !path.exists()));
     assert_serves(&mut client, 0..10);
 }
 
@@ -170,7 +166,7 @@ fn a_read_that_hangs_holds_up_nothing_else() {
     );
     write(&mut client, 0, 3);
     await_offset(&mut client, EARLIEST_LOCAL, 12);
-    eventually(|| (bytes_in(&client.fetch("t", 0, 9).unwrap()) > 0).then_some(()));
+    wait_until(|| bytes_in(&client.fetch("t", 0, 9).unwrap()) > 0);
     assert!(broker.stop().0);
 }
 

@@ -5,17 +5,14 @@ mod failures;
 mod reads;
 mod replicas;
 
-use crate::monitoring::free_port;
 use crate::support::client::Client;
-use crate::support::combined::eventually;
 use crate::support::log::{batch, read_all};
-use crate::support::{Broker, Start, TestFolder};
+use crate::support::waiting::{eventually, wait_for_value, wait_until};
+use crate::support::{Broker, Start, TestFolder, free_port, http};
 use bytes::Bytes;
 use ottla_messages::fetch_response::PartitionData;
 use ottla_messages::writer::Records;
 use ottla_records::build::BatchSpec;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 
 const EARLIEST: i64 = -2;
@@ -97,16 +94,8 @@ impl Site {
 
     /// A metric of the topic `t`.
     fn metric(&self, name: &str) -> u64 {
-        let mut stream = TcpStream::connect(("127.0.0.1", self.http)).unwrap();
-        let mut text = String::new();
-        stream
-            .write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
-            .unwrap();
-        stream.read_to_string(&mut text).unwrap();
-        let name = format!("kafka_server_brokertopicmetrics_{name}{{topic=\"t\"}} ");
-        text.lines()
-            .find_map(|line| line.strip_prefix(&name)?.parse().ok())
-            .expect(&name)
+        let series = format!("kafka_server_brokertopicmetrics_{name}{{topic=\"t\"}} ");
+        http::metric(("127.0.0.1", self.http), &series)
     }
 }
 
@@ -154,7 +143,7 @@ fn write(client: &mut Client, partition: i32, count: usize) {
 
 #[track_caller]
 fn await_offset(client: &mut Client, timestamp: i64, offset: i64) {
-    eventually(|| (client.offset_for("t", 0, timestamp).unwrap() == (0, offset)).then_some(()));
+    wait_for_value(|| client.offset_for("t", 0, timestamp).unwrap(), (0, offset));
 }
 
 #[track_caller]

@@ -33,7 +33,7 @@ fn records_are_served_from_the_store_also_after_a_kill() {
         ["remotelogsizebytes", "remotefetchbytes_total"].map(|name| site.metric(name)),
         [bytes; 2]
     );
-    eventually(|| (files(&site.folder.join("data/t-0"), ".log").len() == 1).then_some(()));
+    wait_for_value(|| files(&site.folder.join("data/t-0"), ".log").len(), 1);
     let said = tool::ask(broker.port, "doctor --min-free-percent 0");
     assert!(
         said.contains("t (0.3 MiB local, 2.6 MiB remote, copy lag 0.0 MiB)"),
@@ -109,11 +109,11 @@ fn retention_covers_both_tiers() {
     let site = Site::new();
     let (_broker, mut client) = site.start_with_records(&[]);
     client.set_topic_config("t", "retention.bytes", "2000000").unwrap();
-    eventually(|| (files(&site.store(), ".log").len() == 2).then_some(()));
+    wait_for_value(|| files(&site.store(), ".log").len(), 2);
     assert_serves(&mut client, 3..10);
     client.set_topic_config("t", "retention.ms", "1").unwrap();
     await_offset(&mut client, EARLIEST, 10);
-    eventually(|| files(&site.store(), "").is_empty().then_some(()));
+    wait_until(|| files(&site.store(), "").is_empty());
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn small_fetches_from_many_partitions_do_not_load_the_same_records_again_and_aga
                 .produce("t", partition, batch("small", 1, 30_000, BatchSpec::default()))
                 .unwrap();
         }
-        eventually(|| (client.offset_for("t", partition, EARLIEST_LOCAL).unwrap().1 == 34).then_some(()));
+        wait_for_value(|| client.offset_for("t", partition, EARLIEST_LOCAL).unwrap().1, 34);
     }
     let before = broker.read_bytes();
     for (offset, partition) in (0..34).flat_map(|offset| (0..16).map(move |partition| (offset, partition))) {
@@ -183,7 +183,7 @@ fn remote_reads_keep_to_the_limits_of_the_request_and_of_the_memory() {
     create(&mut client, 8, &[]);
     for partition in 0..8 {
         write(&mut client, partition, 61);
-        eventually(|| (client.offset_for("t", partition, EARLIEST_LOCAL).unwrap().1 == 60).then_some(()));
+        wait_for_value(|| client.offset_for("t", partition, EARLIEST_LOCAL).unwrap().1, 60);
     }
     let one = large(BatchSpec::default()).len();
     for max_bytes in [1, 700_000, 2 * MIB].repeat(5) {

@@ -52,7 +52,7 @@ fn a_follower_that_has_lost_its_local_start_and_its_epochs_begins_after_the_remo
     nodes.write(0, &large(BatchSpec::default()));
     write(&mut nodes.client(1), 0, 9);
     await_offset(&mut nodes.client(1), EARLIEST_LOCAL, 9);
-    eventually(|| (files(&nodes.dir(2).join("t-0"), ".log").len() == 1).then_some(()));
+    wait_for_value(|| files(&nodes.dir(2).join("t-0"), ".log").len(), 1);
     assert_eq!(nodes.client(1).delete_records("t", 0, 1).unwrap(), Ok(1));
     nodes.kill(&[2]);
     nodes.until(1, |partition| partition.isr_nodes.len() == 2);
@@ -80,13 +80,9 @@ fn a_follower_that_has_lost_a_copied_segment_and_its_epochs_begins_after_the_rem
     await_offset(&mut leader, LATEST_TIERED, 8);
     nodes.stop(3);
     nodes.until(2, |partition| partition.isr_nodes.len() == 2);
-    eventually(|| (leader.set_topic_config("t", "local.retention.bytes", "1").unwrap() == 0).then_some(()));
-    eventually(|| {
-        [1, 2]
-            .iter()
-            .all(|node| files(&nodes.dir(*node).join("t-0"), ".log").len() == 1)
-            .then_some(())
-    });
+    wait_until(|| leader.set_topic_config("t", "local.retention.bytes", "1").unwrap() == 0);
+    let local_segments = |node| files(&nodes.dir(node).join("t-0"), ".log").len();
+    wait_for_value(|| [1, 2].map(local_segments), [1, 1]);
     nodes.shell("rm 3/t-0/*03.log 3/t-0/*.snapshot 3/t-0/leader-epoch-checkpoint");
     nodes.run(&[3]);
     nodes.until(3, |partition| partition.isr_nodes.len() == 3);
@@ -123,7 +119,7 @@ listener.name.controller.plain.sasl.jaas.config=org.apache.kafka.common.security
         .unwrap();
     nodes.run(&[2]);
     let doctor = || tool::run(&format!("doctor --bootstrap-server 127.0.0.1:{port}")).output;
-    eventually(|| doctor().contains("needs Describe on t").then_some(()));
+    wait_until(|| doctor().contains("needs Describe on t"));
     allow("ANONYMOUS");
     nodes
         .client(2)
@@ -141,7 +137,7 @@ fn copies_and_local_retention_go_on_after_a_move_to_another_log_dir() {
     let (broker, mut client) = site.start_with_records(&[("log.dirs", &setting)]);
     let old = dirs.iter().position(|dir| dir.join("t-0").exists()).unwrap();
     assert_eq!(client.move_replica("t", 0, &dirs[1 - old]).unwrap(), 0);
-    eventually(|| (!dirs[old].join("t-0").exists()).then_some(()));
+    wait_until(|| !dirs[old].join("t-0").exists());
     write(&mut client, 0, 3);
     await_offset(&mut client, EARLIEST_LOCAL, 12);
     broker.kill();
