@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use support::client::produce_request;
-use support::embedded::{Controlled, commit, coordinator, read, record, write};
+use support::embedded::{Controlled, commit, read, record, write};
+use support::groups::coordinator;
 use support::transactional::Producer;
 use support::waiting::wait_for_value;
 

@@ -14,7 +14,7 @@
 //! | 2026-83525 | the first topic of an empty list | here |
 //! | 2026-111073 | compressed client metrics expand to a huge size | here |
 
-use crate::support::client::{BROKER, Client};
+use crate::support::client::BROKER;
 use crate::support::{Start, TestFolder, roles, users};
 use ottla_messages::fetch_snapshot_request::FetchSnapshotRequest;
 use ottla_messages::fetch_snapshot_response::FetchSnapshotResponse;
@@ -51,7 +51,7 @@ fn an_empty_fetch_snapshot_request_does_not_crash_the_controller() {
     roles::format(folder.path(), 100, roles::CLUSTER, &["controller"]);
     let controller = roles::controller(folder.path()).start();
     for _ in 0..2 {
-        let mut client = Client::connect(controller.address()).unwrap();
+        let mut client = controller.client();
         let answer: FetchSnapshotResponse = client.call(1, &FetchSnapshotRequest::default()).unwrap();
         assert_eq!(answer.error_code, INVALID_REQUEST);
     }
@@ -62,7 +62,7 @@ fn client_metrics_that_decompress_to_a_huge_size_take_little_memory() {
     const SIZE: usize = 1 << 30;
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let metrics = zstd::bulk::compress(&vec![0; SIZE], 1).unwrap();
     let request = PushTelemetryRequest {
         compression_type: Codec::Zstd as i8,

@@ -1,6 +1,6 @@
 //! Small requests with very large responses, from many clients at the same time.
 
-use crate::support::client::{Client, fetch_request};
+use crate::support::client::fetch_request;
 use crate::support::waiting::wait_for;
 use crate::support::{Start, TestFolder};
 use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
@@ -27,7 +27,7 @@ fn describing_configs_of_nonexistent_groups_does_not_fill_the_memory() {
             include_synonyms: true,
             include_documentation: true,
         };
-        let mut client = Client::connect(broker.address()).unwrap();
+        let mut client = broker.client();
         client.stream.set_read_timeout(Some(Duration::from_secs(300))).unwrap();
         client.ask(4, &request).unwrap();
         drop(request);
@@ -48,9 +48,7 @@ fn a_fetch_of_millions_of_partitions_is_refused_before_it_fills_the_memory() {
     let broker = Start::on(folder.path()).start();
     let mut request = fetch_request("t", 0, 0);
     request.topics[0].partitions.resize(3_000_000, Default::default());
-    let answer = Client::connect(broker.address())
-        .unwrap()
-        .call::<_, FetchResponse>(4, &request);
+    let answer = broker.client().call::<_, FetchResponse>(4, &request);
     assert!(answer.is_err());
-    Client::connect(broker.address()).unwrap().metadata().unwrap();
+    broker.client().metadata().unwrap();
 }

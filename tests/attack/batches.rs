@@ -1,8 +1,8 @@
 //! Small batches that decompress to a huge size, and requests that name the same partition many times.
 
 use crate::stranger;
-use crate::support::client::{Client, frame, produce_request};
-use crate::support::log::{FIRST_TIMESTAMP, batch};
+use crate::support::client::{frame, produce_request};
+use crate::support::log::{FIRST_TIMESTAMP, plain_batch};
 use crate::support::waiting::wait_until;
 use crate::support::{Start, TestFolder};
 use bytes::Bytes;
@@ -38,19 +38,18 @@ fn searching_a_highly_compressed_batch_takes_no_memory_and_delays_no_client() {
     const UNPACKED: usize = 100 << 20;
     let folder = TestFolder::make();
     let broker = Start::on(&folder.join("data")).start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &[]);
     let mut records = BatchBuilder::new(BatchSpec::default());
     records.push(FIRST_TIMESTAMP, None, Some(&vec![0; UNPACKED]), &[]);
     records.push(FIRST_TIMESTAMP + 1, None, Some(b"later"), &[]);
     let records = records.finish(Compression::of(Codec::Zstd));
     let before = broker.memory();
     let (waited, ()) = stranger::beside(broker.address(), || {
-        assert_eq!(client.produce("t", 0, records).unwrap().error_code, 0);
+        client.append("t", 0, records);
         std::thread::scope(|scope| {
             let search = || {
-                let mut client = Client::connect(broker.address()).unwrap();
+                let mut client = broker.client();
                 assert_eq!(client.offset_for("t", 0, FIRST_TIMESTAMP + 1).unwrap(), (0, 1));
             };
             (0..16).for_each(|_| drop(scope.spawn(search)));
@@ -65,9 +64,8 @@ fn searching_a_highly_compressed_batch_takes_no_memory_and_delays_no_client() {
 fn all_batches_of_a_request_that_takes_too_long_for_one_turn_are_appended() {
     let folder = TestFolder::make();
     let broker = Start::on(&folder.join("data")).start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &[]);
     let mut records = BatchBuilder::new(BatchSpec::default());
     records.push(FIRST_TIMESTAMP, None, Some(&vec![0; 3_000_000]), &[]);
     let mut request = produce_request(-1, "t", 0, records.finish(Compression::of(Codec::Zstd)));
@@ -76,7 +74,7 @@ fn all_batches_of_a_request_that_takes_too_long_for_one_turn_are_appended() {
     let (waited, ()) = stranger::beside(broker.address(), || {
         std::thread::scope(|scope| {
             let send = || {
-                let mut client = Client::connect(broker.address()).unwrap();
+                let mut client = broker.client();
                 let answer: ProduceResponse = client.call(9, &request).unwrap();
                 let answers = &answer.responses[0].partition_responses;
                 assert!(answers.iter().all(|answer| answer.error_code == 0));
@@ -100,9 +98,8 @@ fn highly_compressed_batches_from_many_clients_do_not_delay_others() {
     ] {
         let folder = TestFolder::make();
         let broker = Start::on(&folder.join("data")).start();
-        let mut client = Client::connect(broker.address()).unwrap();
-        assert_eq!(client.create_topic("t", 2, &[]).unwrap(), 0);
-        client.await_leaders().unwrap();
+        let mut client = broker.client();
+        client.create_ready_topic("t", 2, &[]);
         let mut records = BatchBuilder::new(BatchSpec::default());
         records.push(FIRST_TIMESTAMP, None, Some(&vec![0; unpacked]), &[]);
         let request = produce("t", records.finish(Compression::of(codec)));
@@ -116,8 +113,8 @@ fn highly_compressed_batches_from_many_clients_do_not_delay_others() {
             let senders: Vec<_> = (0..clients).map(send).collect();
             // The controller and small batches must not be delayed either.
             assert_eq!(client.create_topic("other", 1, &[]).unwrap(), 0);
-            let small = batch("r", 1, 100, BatchSpec::default());
-            assert_eq!(client.produce("t", 1, small).unwrap().error_code, 0);
+            let small = plain_batch("r", 1, 100);
+            client.append("t", 1, small);
             senders
         });
         let grown = broker.memory().zip(before).map(|(now, before)| now.peak - before.now);
@@ -136,7 +133,7 @@ fn with_equal_offsets(count: i32) -> Bytes {
     // Length, attributes, timestamp and offset deltas, no key, an empty value, no headers.
     let record = [12, 0, 0, 0, 1, 0, 0];
     let body = compress(Compression::of(Codec::Gzip), &record.repeat(count as usize)).unwrap();
-    let mut header = BatchHeader::parse(&batch("r", 1, 10, BatchSpec::default())).unwrap();
+    let mut header = BatchHeader::parse(&plain_batch("r", 1, 10)).unwrap();
     header.set_codec(Codec::Gzip);
     (header.count, header.last_offset_delta) = (count, count - 1);
     header.length = (HEADER_SIZE - LOG_OVERHEAD + body.len()) as i32;
@@ -148,9 +145,8 @@ fn with_equal_offsets(count: i32) -> Bytes {
 fn batches_of_millions_of_records_delay_neither_other_producers_nor_shutdown() {
     let folder = TestFolder::make();
     let broker = Start::on(&folder.join("data")).start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &[]);
     let mut honest = BatchBuilder::new(BatchSpec::default());
     honest.push(FIRST_TIMESTAMP, None, Some(&vec![0; 5 << 20]), &[]);
     let honest = honest.finish(Compression::of(Codec::Gzip));
@@ -165,7 +161,7 @@ fn batches_of_millions_of_records_delay_neither_other_producers_nor_shutdown() {
     // Waits until the broker is busy with the batches.
     wait_until(|| broker.processor_time() >= idle + Duration::from_millis(200));
     let began = Instant::now();
-    assert_eq!(client.produce("t", 0, honest).unwrap().error_code, 0);
+    client.append("t", 0, honest);
     assert!(began.elapsed() < stranger::TOO_LONG, "{:?}", began.elapsed());
     let began = Instant::now();
     assert!(broker.stop().0);
@@ -181,9 +177,8 @@ const OFTEN: usize = 250_000;
 fn a_partition_that_is_repeated_in_a_request_is_processed_once() {
     let folder = TestFolder::make();
     let broker = Start::on(&folder.join("data")).start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &[]);
     let (waited, ()) = stranger::beside(broker.address(), || {
         let partitions = vec![fetch::FetchPartition::default(); OFTEN];
         let topic = fetch::FetchTopic {
@@ -238,9 +233,8 @@ fn a_partition_that_is_repeated_in_a_request_is_processed_once() {
 fn a_partition_repeated_in_write_txn_markers_gets_one_marker() {
     let folder = TestFolder::make();
     let broker = Start::on(&folder.join("data")).start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &[]);
     let topic = end::WritableTxnMarkerTopic {
         name: "t".into(),
         partition_indexes: vec![0; 1_000],

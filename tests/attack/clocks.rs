@@ -4,12 +4,12 @@
 use crate::duration;
 use crate::faults::Faults;
 use crate::support::client::Client;
+use crate::support::groups::join_request;
 use crate::support::log::{batch, content, numbered, read_all};
 use crate::support::waiting::Deadline;
 use crate::support::{Broker, Start, TestFolder};
 use ottla_messages::heartbeat_request::HeartbeatRequest;
 use ottla_messages::heartbeat_response::HeartbeatResponse;
-use ottla_messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use ottla_messages::join_group_response::JoinGroupResponse;
 use ottla_messages::sync_group_request::SyncGroupRequest;
 use ottla_messages::sync_group_response::SyncGroupResponse;
@@ -29,9 +29,8 @@ fn start(folder: &TestFolder, faults: &Faults) -> (Broker, Client) {
         .set("broker.session.timeout.ms", "1000")
         .set("broker.heartbeat.interval.ms", "100");
     let broker = faults.under(start).start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("__consumer_offsets", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("__consumer_offsets", 1, &[]);
     (broker, client)
 }
 
@@ -44,17 +43,7 @@ struct Member {
 
 impl Member {
     fn join(client: &mut Client, group: &'static str) -> Member {
-        let mut request = JoinGroupRequest {
-            group_id: group.into(),
-            session_timeout_ms: SESSION_MS,
-            rebalance_timeout_ms: SESSION_MS,
-            protocol_type: "consumer".into(),
-            protocols: vec![JoinGroupRequestProtocol {
-                name: "range".into(),
-                metadata: vec![0; 10].into(),
-            }],
-            ..JoinGroupRequest::default()
-        };
+        let mut request = join_request(group, SESSION_MS);
         let join = || {
             let answer: JoinGroupResponse = client.call(5, &request).unwrap();
             request.member_id = answer.member_id.clone();
@@ -120,8 +109,7 @@ fn group_members_keep_their_session_after_a_long_suspension_of_the_broker() {
     let (broker, mut client) = start(&folder, &Faults::new(folder.path()));
     let member = Member::join(&mut client, "g");
     broker.suspended(|| std::thread::sleep(SUSPENDED));
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    client.create_ready_topic("t", 1, &[]);
     assert_eq!(member.beat(&mut client), 0);
     let (clean, said) = broker.stop();
     assert!(clean && !said.contains("fenced"), "{said}");
@@ -135,13 +123,12 @@ fn retries_to_a_suspended_broker_are_written_once_and_in_order() {
     let folder = TestFolder::make();
     let broker = Start::on(&folder.join("data")).start();
     let connect = || {
-        let client = Client::connect(broker.address()).unwrap();
+        let client = broker.client();
         client.stream.set_read_timeout(Some(RETRY_TIMEOUT)).unwrap();
         client
     };
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &[]);
     let producer = client.init_producer().unwrap();
     let ended = AtomicBool::new(false);
     let sent = std::thread::scope(|scope| {

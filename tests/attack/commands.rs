@@ -2,8 +2,8 @@
 
 use crate::duration;
 use crate::stranger;
-use crate::support::client::{Client, frame};
-use crate::support::log::batch;
+use crate::support::client::{Client, create_request, frame, new_topic, quota_request};
+use crate::support::log::plain_batch;
 use crate::support::random::Random;
 use crate::support::roles::CLUSTER;
 use crate::support::{Broker, Start, TestFolder, roles};
@@ -11,13 +11,12 @@ use ottla_messages::alter_client_quotas_request::AlterClientQuotasRequest;
 use ottla_messages::alter_client_quotas_response::AlterClientQuotasResponse;
 use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use ottla_messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
-use ottla_messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_messages::create_topics_request::CreateTopicsRequest;
 use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_messages::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
 use ottla_messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
 use ottla_messages::wire::Reader;
-use ottla_messages::{Message, alter_client_quotas_request as quotas, incremental_alter_configs_request as alter};
-use ottla_records::build::BatchSpec;
+use ottla_messages::{Message, incremental_alter_configs_request as alter};
 use std::io::Write;
 use std::time::{Duration, Instant};
 
@@ -45,23 +44,8 @@ fn ask<Q: Message, A: Message>(client: &mut Client, version: i16, request: &Q) -
     A::decode(&mut reader, version).unwrap()
 }
 
-fn quota(entity_name: &str) -> AlterClientQuotasRequest {
-    let entity = quotas::EntityData {
-        entity_type: "client-id".into(),
-        entity_name: Some(entity_name.into()),
-    };
-    let op = quotas::OpData {
-        key: "producer_byte_rate".into(),
-        value: 1024.0,
-        remove: false,
-    };
-    AlterClientQuotasRequest {
-        entries: vec![quotas::EntryData {
-            entity: vec![entity],
-            ops: vec![op],
-        }],
-        validate_only: false,
-    }
+fn quota(client_id: &str) -> AlterClientQuotasRequest {
+    quota_request("client-id", Some(client_id), "producer_byte_rate", 1024.0)
 }
 
 /// Sets the same config for each of these groups.
@@ -87,7 +71,7 @@ fn names_that_grow_too_long_by_utf8_replacement_are_refused() {
     let folder = TestFolder::make();
     let start = || Start::on(folder.path()).start();
     let broker = start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     for version in [0, 1] {
         let answer: AlterClientQuotasResponse = ask(&mut client, version, &quota(&noise()));
         assert_eq!(answer.entries[0].error_code, UNKNOWN_SERVER_ERROR);
@@ -120,7 +104,7 @@ fn names_that_grow_too_long_by_utf8_replacement_are_refused() {
     assert!(broker.stop().0);
 
     let broker = start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     assert_eq!(join(&mut client, "another"), 0);
     let answer: AlterClientQuotasResponse = ask(&mut client, 1, &quota("sound"));
     assert_eq!(answer.entries[0].error_code, 0);
@@ -130,17 +114,8 @@ fn names_that_grow_too_long_by_utf8_replacement_are_refused() {
 fn creating_topics_with_many_duplicate_names_does_not_delay_other_clients() {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    let topic = |number: usize| CreatableTopic {
-        name: format!("topic-{}", number / 2).into(),
-        num_partitions: 1,
-        replication_factor: 1,
-        ..CreatableTopic::default()
-    };
-    let request = CreateTopicsRequest {
-        topics: (0..100_000).map(topic).collect(),
-        ..CreateTopicsRequest::default()
-    };
+    let mut client = broker.client();
+    let request = create_request((0..100_000).map(|number| new_topic(&format!("topic-{}", number / 2), 1, 1)));
     let (waited, answer) = stranger::beside(broker.address(), || {
         client.call::<_, CreateTopicsResponse>(7, &request).unwrap()
     });
@@ -154,7 +129,7 @@ fn a_request_too_large_for_the_metadata_log_does_not_affect_later_ones() {
     let broker = Start::on(folder.path())
         .set("metadata.log.segment.bytes", "8388608")
         .start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let name = |number| format!("{number}{}", "x".repeat(1_400));
     let answer: IncrementalAlterConfigsResponse = client.call(1, &configs((0..9_000).map(name))).unwrap();
     let refused = |row: &&_| {
@@ -175,7 +150,7 @@ fn brokers_can_fetch_metadata_changes_larger_than_their_fetch_limit() {
     let broker = roles::broker(Start::on(&folder.join("data")), 1, controller.port)
         .set("controller.quorum.fetch.max.bytes", "100000")
         .start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let name = |number| format!("{number}{}", "x".repeat(1_400));
     let answer: IncrementalAlterConfigsResponse = client.call(1, &configs((0..5_500).map(name))).unwrap();
     assert!(
@@ -197,20 +172,14 @@ fn a_broker_is_not_fenced_while_many_controller_requests_are_queued() {
         .set("broker.heartbeat.interval.ms", "400")
         .start();
     let costly = CreateTopicsRequest {
-        topics: vec![CreatableTopic {
-            name: "large".into(),
-            num_partitions: 9_000,
-            replication_factor: 1,
-            ..CreatableTopic::default()
-        }],
         validate_only: true,
-        ..CreateTopicsRequest::default()
+        ..create_request([new_topic("large", 9_000, 1)])
     };
     let until = Instant::now() + Duration::from_secs(2);
     std::thread::scope(|scope| {
         for _ in 0..40 {
             scope.spawn(|| {
-                let mut client = Client::connect(broker.address()).unwrap();
+                let mut client = broker.client();
                 while Instant::now() < until {
                     let answer: CreateTopicsResponse = client.call(7, &costly).unwrap();
                     assert_eq!(answer.topics[0].error_code, 0, "a live broker is there");
@@ -226,14 +195,8 @@ fn a_broker_is_not_fenced_while_many_controller_requests_are_queued() {
 fn error_messages_are_cut_to_the_longest_string_of_the_protocol() {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    let request = CreateTopicsRequest {
-        topics: vec![CreatableTopic {
-            name: "x".repeat(32_700).into(),
-            ..CreatableTopic::default()
-        }],
-        ..CreateTopicsRequest::default()
-    };
+    let mut client = broker.client();
+    let request = create_request([new_topic(&"x".repeat(32_700), 0, 0)]);
     for version in [4, 7] {
         let answer: CreateTopicsResponse = client.call(version, &request).unwrap();
         let row = &answer.topics[0];
@@ -251,7 +214,7 @@ fn concurrent_topic_changes_by_two_administrators_leave_a_working_cluster() {
     let start = || Start::on(&folder.join("data"));
     let broker = start().start();
     let administer = |seed| {
-        let mut client = Client::connect(broker.address()).unwrap();
+        let mut client = broker.client();
         let mut random = Random::seeded(seed);
         let began = Instant::now();
         while began.elapsed() < duration() {
@@ -261,7 +224,7 @@ fn concurrent_topic_changes_by_two_administrators_leave_a_working_cluster() {
                 1 => client.delete_topic(&name),
                 2 => client.set_topic_config(&name, "retention.ms", &random.below(1 << 30).to_string()),
                 _ => client
-                    .produce(&name, 0, batch("r", 1, 100, BatchSpec::default()))
+                    .produce(&name, 0, plain_batch("r", 1, 100))
                     .map(|answer| answer.error_code),
             };
             let answer = answer.unwrap();
@@ -271,7 +234,7 @@ fn concurrent_topic_changes_by_two_administrators_leave_a_working_cluster() {
     };
     std::thread::scope(|scope| (1..=2).for_each(|seed| drop(scope.spawn(move || administer(seed)))));
     let check = |broker: &Broker| {
-        let mut client = Client::connect(broker.address()).unwrap();
+        let mut client = broker.client();
         let found = client.await_leaders().unwrap().topics;
         let names = found
             .into_iter()
@@ -280,8 +243,7 @@ fn concurrent_topic_changes_by_two_administrators_leave_a_working_cluster() {
         for (name, _, partitions) in &names {
             for partition in 0..*partitions as i32 {
                 let name = name.as_deref().unwrap();
-                let answer = client.produce(name, partition, batch("r", 1, 100, BatchSpec::default()));
-                assert_eq!(answer.unwrap().error_code, 0, "{name}-{partition}");
+                client.append(name, partition, plain_batch("r", 1, 100));
             }
         }
         names

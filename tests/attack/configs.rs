@@ -2,7 +2,7 @@
 //! responses must be limited.
 
 use crate::stranger;
-use crate::support::client::{BROKER, Client, frame};
+use crate::support::client::{BROKER, frame};
 use crate::support::{Start, TestFolder};
 use compact_str::CompactString;
 use ottla_messages::{
@@ -125,7 +125,7 @@ fn about_one_resource(name: Name) -> Vec<(&'static str, Vec<u8>)> {
 fn requests_for_many_configs_do_not_delay_other_clients() {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     assert_eq!(client.create_topic("a", 1, &[]).unwrap(), 0);
     let zero = |_| CompactString::from("0");
     let requests = [one as Name, some].into_iter().flat_map(|name| {
@@ -136,7 +136,7 @@ fn requests_for_many_configs_do_not_delay_other_clients() {
     });
     for (name, request) in requests.chain(about_configs(BROKER, zero)) {
         let (waited, answer) = stranger::beside(broker.address(), || {
-            let mut client = Client::connect(broker.address()).unwrap();
+            let mut client = broker.client();
             client.stream.write_all(&request).unwrap();
             client.read_frame().unwrap().len()
         });

@@ -3,15 +3,14 @@
 use crate::duration;
 use crate::stranger;
 use crate::support::client::{BROKER, Client, frame};
-use crate::support::log::batch;
+use crate::support::log::plain_batch;
 use crate::support::waiting::{Deadline, TIMEOUT};
-use crate::support::{Broker, Start, TestFolder, free_port, users};
+use crate::support::{Broker, Start, TestFolder, free_port, tool, users};
 use ottla_disk::storage::limits::OpenFiles;
 use ottla_messages::api_versions_request::ApiVersionsRequest;
 use ottla_messages::fetch_request as fetch;
 use ottla_messages::fetch_request::FetchRequest;
 use ottla_messages::fetch_response::FetchResponse;
-use ottla_records::build::BatchSpec;
 use rustix::net::sockopt::set_socket_recv_buffer_size;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -30,7 +29,7 @@ fn a_thousand_clients_that_connect_at_once_are_served_at_once() {
             let connect = || {
                 together.wait();
                 let began = Instant::now();
-                Client::connect(broker.address()).unwrap().metadata().unwrap();
+                broker.client().metadata().unwrap();
                 began.elapsed()
             };
             let clients: Vec<_> = (0..CLIENTS).map(|_| scope.spawn(connect)).collect();
@@ -74,12 +73,11 @@ fn clients_that_read_no_responses_are_disconnected_and_hold_no_files_open() {
         .set("connections.max.idle.ms", "3000")
         .open_files(200)
         .start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", EACH * CLIENTS, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
-    let records = batch("r", 1, 100_000, BatchSpec::default());
+    let mut client = broker.client();
+    client.create_ready_topic("t", EACH * CLIENTS, &[]);
+    let records = plain_batch("r", 1, 100_000);
     for partition in 0..EACH * CLIENTS {
-        assert_eq!(client.produce("t", partition, records.clone()).unwrap().error_code, 0);
+        client.append("t", partition, records.clone());
     }
     let deaf: Vec<TcpStream> = (0..CLIENTS)
         .map(|number| {
@@ -108,12 +106,11 @@ fn clients_that_read_no_responses_are_disconnected_and_hold_no_files_open() {
 /// Starts a broker with seven megabytes in eight partitions.
 fn with_much_to_read(start: Start) -> (Broker, Client) {
     let broker = start.start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 8, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
-    let records = batch("r", 1, 900_000, BatchSpec::default());
+    let mut client = broker.client();
+    client.create_ready_topic("t", 8, &[]);
+    let records = plain_batch("r", 1, 900_000);
     for partition in 0..8 {
-        assert_eq!(client.produce("t", partition, records.clone()).unwrap().error_code, 0);
+        client.append("t", partition, records.clone());
     }
     (broker, client)
 }
@@ -183,16 +180,15 @@ fn frequent_changes_of_fetch_sessions_do_not_delay_other_clients() {
     let broker = Start::on(&folder.join("data"))
         .set("max.incremental.fetch.session.cache.slots", "20")
         .start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 2, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 2, &[]);
     let ended = AtomicBool::new(false);
     let full = FetchRequest {
         session_epoch: 0,
         ..fetch_all(0..2)
     };
     let attack = || {
-        let mut client = Client::connect(broker.address()).unwrap();
+        let mut client = broker.client();
         let mut call = |request: &FetchRequest| -> FetchResponse { client.call(11, request).unwrap() };
         while !ended.load(Ordering::Relaxed) {
             // Until the session cache is full.
@@ -233,7 +229,7 @@ fn partitions_can_be_created_while_clients_use_all_allowed_connections() {
     let start = |name: &str| Start::on(&folder.join(name)).open_files(FEW_FILES);
     let broker = start("data").start();
     make_logs_in_a_crowd(&broker);
-    Client::connect(broker.address()).unwrap().metadata().unwrap();
+    broker.client().metadata().unwrap();
     // With `max.connections` reached, connections on the brokers' listener are still accepted.
     let broker = Start::on(&folder.join("nodes"))
         .set("listeners", "BROKERS://127.0.0.1:0,CLIENTS://127.0.0.1:0")
@@ -242,26 +238,23 @@ fn partitions_can_be_created_while_clients_use_all_allowed_connections() {
         .open_files(FEW_FILES)
         .start();
     make_logs_in_a_crowd(&broker);
-    Client::connect(broker.address()).unwrap().metadata().unwrap();
+    broker.client().metadata().unwrap();
     // Clients that connect too often are throttled and then disconnected.
     let broker = start("often").start();
-    let server = format!("127.0.0.1:{}", broker.port);
-    let limit = "configs --alter --entity-type ips --entity-name 127.0.0.1 --add-config connection_creation_rate=1 --bootstrap-server";
-    let tool = limit.split(' ').chain([&*server]).fold(Start::bare(), Start::argument);
-    assert!(tool.run().status.success());
+    let limit = "configs --alter --entity-type ips --entity-name 127.0.0.1 --add-config connection_creation_rate=1";
+    tool::ask(broker.port, limit);
     make_logs_in_a_crowd(&broker);
 }
 
 fn make_logs_in_a_crowd(broker: &Broker) {
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     client.metadata().unwrap();
     // Connections beyond the limit wait until they are accepted.
     let crowd = (0..2 * FEW_FILES).map(|_| TcpStream::connect(broker.address()).unwrap());
     let crowd: Vec<TcpStream> = crowd.collect();
-    let records = batch("r", 1, 100, BatchSpec::default());
+    let records = plain_batch("r", 1, 100);
     for topic in (0..10).map(|number| format!("t{number}")) {
-        assert_eq!(client.create_topic(&topic, 3, &[]).unwrap(), 0);
-        client.await_leaders().unwrap();
+        client.create_ready_topic(&topic, 3, &[]);
         for partition in 0..3 {
             let answer = client.produce(&topic, partition, records.clone()).unwrap();
             assert_eq!(answer.error_code, 0, "{topic}-{partition}");
@@ -333,7 +326,7 @@ fn max_connections_stays_exact_while_it_changes_and_clients_reconnect() {
         .set("listener.security.protocol.map", "BROKERS:PLAINTEXT,CLIENTS:PLAINTEXT")
         .set("inter.broker.listener.name", "BROKERS")
         .start();
-    let mut admin = Client::connect(broker.address()).unwrap();
+    let mut admin = broker.client();
     let mut allow = |max: usize| {
         let changed = admin.set_config(BROKER, "", "max.connections", &max.to_string());
         changed.is_ok_and(|error| error == 0)

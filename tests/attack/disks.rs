@@ -4,11 +4,10 @@ use crate::faults::Faults;
 use crate::stranger;
 use crate::support::client::{BROKER, Client};
 use crate::support::cluster::{Cluster, DIRS, LONG_TIMEOUTS};
-use crate::support::log::batch;
+use crate::support::log::plain_batch;
 use crate::support::waiting::{Deadline, TIMEOUT, eventually, wait_until};
 use crate::support::{Start, TestFolder};
 use ottla_messages::metadata_response::MetadataResponse;
-use ottla_records::build::BatchSpec;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ fn creating_a_topic_on_a_slow_disk_does_not_delay_other_clients() {
     let folder = TestFolder::make();
     let faults = Faults::new(folder.path());
     let broker = faults.under(Start::on(&folder.join("data"))).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     faults.syncs_take(Duration::from_secs(5));
     let (waited, created) = stranger::beside(broker.address(), || client.create_topic("a", 1, &[]).unwrap());
     assert_eq!(created, 0);
@@ -57,7 +56,7 @@ fn new_fetchers_do_not_wait_for_an_old_one_whose_disk_hangs() {
     cluster.start_broker_with(1, |start| start.set("log.dirs", &first));
     cluster.start_broker_with(2, |start| faults.under(start.set("log.dirs", &second)));
     let produce = |topic| {
-        let records = batch("r", 1, 10, BatchSpec::default());
+        let records = plain_batch("r", 1, 10);
         let answer = cluster.client(1).produce_with(1, topic, 0, records);
         assert_eq!(answer.unwrap().error_code, 0);
     };
@@ -81,11 +80,10 @@ fn a_log_dir_goes_offline_if_the_folder_of_a_deleted_topic_cannot_be_renamed() {
     let faults = Faults::new(folder.path());
     let start = || Start::on(&folder.join("data"));
     let broker = faults.under(start()).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let use_topic = |client: &mut Client| {
-        assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-        client.await_leaders().unwrap();
-        let produced = client.produce("t", 0, batch("r", 1, 10, BatchSpec::default())).unwrap();
+        client.create_ready_topic("t", 1, &[]);
+        let produced = client.produce("t", 0, plain_batch("r", 1, 10)).unwrap();
         assert_eq!((produced.error_code, produced.base_offset), (0, 0));
     };
     use_topic(&mut client);
@@ -96,7 +94,7 @@ fn a_log_dir_goes_offline_if_the_folder_of_a_deleted_topic_cannot_be_renamed() {
     let (_, said) = broker.ended(TIMEOUT);
     assert!(!said.starts_with("it goes on"), "{said}");
     let broker = start().start();
-    use_topic(&mut Client::connect(broker.address()).unwrap());
+    use_topic(&mut broker.client());
 }
 
 #[test]
@@ -106,11 +104,9 @@ fn a_move_that_a_disk_refuses_leaves_no_folder() {
     let dirs = DIRS.map(|dir| folder.join(dir));
     let both = format!("{},{}", dirs[0].display(), dirs[1].display());
     let broker = faults.under(Start::on(&dirs[0]).set("log.dirs", &both)).start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
-    let produced = client.produce("t", 0, batch("r", 1, 10, BatchSpec::default()));
-    assert_eq!(produced.unwrap().error_code, 0);
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &[]);
+    client.append("t", 0, plain_batch("r", 1, 10));
     let target = dirs.iter().find(|dir| !dir.join("t-0").exists()).unwrap();
     faults.only_in("partition.metadata");
     faults.renames_fail();
@@ -127,19 +123,12 @@ fn a_stopping_broker_closes_its_connections_before_it_waits_for_a_disk() {
     let folder = TestFolder::make();
     let faults = Faults::new(folder.path());
     let broker = faults.under(Start::on(&folder.join("data"))).start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(
-        client
-            .create_topic("hangs", 1, &[("segment.bytes", "1048576")])
-            .unwrap(),
-        0
-    );
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("hangs", 1, &[("segment.bytes", "1048576")]);
     faults.only_in("hangs-0/00000000000000000000.log");
     faults.syncs_take(TIMEOUT * 10);
     for _ in 0..2 {
-        let produced = client.produce("hangs", 0, batch("r", 1, 600_000, BatchSpec::default()));
-        assert_eq!(produced.unwrap().error_code, 0);
+        client.append("hangs", 0, plain_batch("r", 1, 600_000));
     }
     faults.await_sync();
     broker.signal(rustix::process::Signal::TERM);
@@ -152,10 +141,9 @@ fn a_failed_log_dir_is_noticed_while_a_checkpoint_hangs() {
     let faults = Faults::new(folder.path());
     let start = Start::on(&folder.join("data")).set("replica.high.watermark.checkpoint.interval.ms", "100");
     let broker = faults.under(start).start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[("flush.messages", "1")]).unwrap(), 0);
-    client.await_leaders().unwrap();
-    let mut produce = || client.produce("t", 0, batch("r", 1, 10, BatchSpec::default()));
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &[("flush.messages", "1")]);
+    let mut produce = || client.produce("t", 0, plain_batch("r", 1, 10));
     assert_eq!(produce().unwrap().error_code, 0);
     faults.only_in("replication-offset-checkpoint");
     faults.syncs_take(TIMEOUT * 10);

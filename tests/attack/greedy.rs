@@ -35,7 +35,7 @@ fn send_all_the_time(broker: &Broker, bytes: &[u8], has_ended: &AtomicBool) {
 /// Connects many clients at the same time, and returns how long it takes until all have their first response.
 fn longest_first_answer(broker: &Broker) -> Duration {
     let came = Instant::now();
-    let mut clients: Vec<Client> = (0..500).map(|_| Client::connect(broker.address()).unwrap()).collect();
+    let mut clients: Vec<Client> = (0..500).map(|_| broker.client()).collect();
     for client in &mut clients {
         client.ask(0, &ApiVersionsRequest::default()).unwrap();
     }

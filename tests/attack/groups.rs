@@ -2,14 +2,13 @@
 
 use crate::stranger;
 use crate::support::client::Client;
+use crate::support::groups::{find_coordinator, offset_fetch_request};
 use crate::support::waiting::Deadline;
 use crate::support::{Broker, Start, TestFolder};
 use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use ottla_messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 use ottla_messages::create_partitions_request::CreatePartitionsRequest;
 use ottla_messages::create_partitions_response::CreatePartitionsResponse;
-use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
-use ottla_messages::find_coordinator_response::FindCoordinatorResponse;
 use ottla_messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -18,7 +17,6 @@ use ottla_messages::offset_delete_request::{
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
 use ottla_messages::offset_delete_response::OffsetDeleteResponse;
-use ottla_messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
 use ottla_messages::offset_fetch_response::OffsetFetchResponse;
 use ottla_messages::{Message, create_partitions_request as create};
 use std::collections::BTreeSet;
@@ -35,21 +33,14 @@ fn start(folder: &TestFolder) -> Broker {
     let broker = Start::on(&folder.join("data"))
         .set("offsets.topic.num.partitions", "1")
         .start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
     await_coordinator(&mut client);
     broker
 }
 
 fn await_coordinator(client: &mut Client) {
-    let request = FindCoordinatorRequest {
-        key: "g".into(),
-        ..Default::default()
-    };
-    let attempt = || {
-        let found: FindCoordinatorResponse = client.call(3, &request).unwrap();
-        (found.error_code, commit(client, &[("t", 1)]))
-    };
+    let attempt = || (find_coordinator(client).0, commit(client, &[("t", 1)]));
     Deadline::after(MAX_DURATION).wait_for(attempt, |errors| *errors == (0, vec![0]));
 }
 
@@ -76,7 +67,7 @@ fn commit(client: &mut Client, topics: &[(&str, usize)]) -> Vec<i16> {
 /// Sends the same request on four connections, and returns the responses. Another client must be served meanwhile.
 fn from_four<Q: Message + Sync, A: Message + Send>(broker: &Broker, version: i16, request: &Q) -> [A; 4] {
     let call = || {
-        let mut client = Client::connect(broker.address()).unwrap();
+        let mut client = broker.client();
         client.call::<Q, A>(version, request).unwrap()
     };
     let attack = || std::thread::scope(|scope| [(); 4].map(|()| scope.spawn(call)).map(|call| call.join().unwrap()));
@@ -89,15 +80,8 @@ fn from_four<Q: Message + Sync, A: Message + Send>(broker: &Broker, version: i16
 
 /// The offset that the group `g` has committed in the topic `t`; -1 if there is none.
 fn committed_offset(broker: &Broker) -> i64 {
-    let request = OffsetFetchRequest {
-        group_id: "g".into(),
-        topics: Some(vec![OffsetFetchRequestTopic {
-            name: "t".into(),
-            partition_indexes: vec![0],
-        }]),
-        ..Default::default()
-    };
-    let answer: OffsetFetchResponse = Client::connect(broker.address()).unwrap().call(7, &request).unwrap();
+    let request = offset_fetch_request(vec![0]);
+    let answer: OffsetFetchResponse = broker.client().call(7, &request).unwrap();
     assert_eq!(answer.error_code, 0);
     answer.topics[0].partitions[0].committed_offset
 }
@@ -174,16 +158,8 @@ fn offsets_among_a_hundred_thousand_topics_are_committed_and_deleted_if_they_fit
 fn a_partition_repeated_in_an_offset_fetch_is_returned_once() {
     let folder = TestFolder::make();
     let broker = start(&folder);
-    let mut client = Client::connect(broker.address()).unwrap();
-    let topic = OffsetFetchRequestTopic {
-        name: "t".into(),
-        partition_indexes: vec![0; 250_000],
-    };
-    let request = OffsetFetchRequest {
-        group_id: "g".into(),
-        topics: Some(vec![topic]),
-        ..Default::default()
-    };
+    let mut client = broker.client();
+    let request = offset_fetch_request(vec![0; 250_000]);
     let answer: OffsetFetchResponse = client.call(7, &request).unwrap();
     let rows: Vec<usize> = answer.topics.iter().map(|topic| topic.partitions.len()).collect();
     assert_eq!(rows, [1]);
@@ -196,7 +172,7 @@ fn concurrent_recreation_of_consumer_offsets_leaves_a_working_coordinator() {
     std::thread::scope(|scope| {
         for _ in 0..2 {
             scope.spawn(|| {
-                let mut client = Client::connect(broker.address()).unwrap();
+                let mut client = broker.client();
                 for _ in 0..20 {
                     client.delete_topic(OFFSETS).unwrap();
                     client.create_topic(OFFSETS, 1, &[]).unwrap();
@@ -204,7 +180,7 @@ fn concurrent_recreation_of_consumer_offsets_leaves_a_working_coordinator() {
             });
         }
     });
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     client.create_topic(OFFSETS, 1, &[]).unwrap();
     assert_ne!(commit(&mut client, &[("t", 1)]), [NOT_COORDINATOR]);
     await_coordinator(&mut client);
@@ -214,7 +190,7 @@ fn concurrent_recreation_of_consumer_offsets_leaves_a_working_coordinator() {
 fn groups_keep_their_offsets_when_consumer_offsets_gets_more_partitions() {
     let folder = TestFolder::make();
     let broker = start(&folder);
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     // With five partitions, group `g` belongs to another partition than before.
     let more = CreatePartitionsRequest {
         topics: vec![create::CreatePartitionsTopic {
@@ -227,15 +203,7 @@ fn groups_keep_their_offsets_when_consumer_offsets_gets_more_partitions() {
     };
     let answer: CreatePartitionsResponse = client.call(3, &more).unwrap();
     assert_eq!(answer.results[0].error_code, 0);
-    let topic = OffsetFetchRequestTopic {
-        name: "t".into(),
-        partition_indexes: vec![0],
-    };
-    let request = OffsetFetchRequest {
-        group_id: "g".into(),
-        topics: Some(vec![topic]),
-        ..Default::default()
-    };
+    let request = offset_fetch_request(vec![0]);
     let answer: OffsetFetchResponse = client.call(7, &request).unwrap();
     let found = &answer.topics[0].partitions[0];
     assert_eq!((answer.error_code, found.committed_offset), (0, 0));
@@ -246,7 +214,7 @@ fn groups_keep_their_offsets_when_consumer_offsets_gets_more_partitions() {
 fn costly_subscription_patterns_do_not_delay_other_clients() {
     let folder = TestFolder::make();
     let broker = start(&folder);
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     for number in 0..50 {
         let name = format!("{}{number}", "a".repeat(200));
         assert_eq!(client.create_topic(&name, 1, &[]).unwrap(), 0);
@@ -265,7 +233,7 @@ fn costly_subscription_patterns_do_not_delay_other_clients() {
             assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
         }
     };
-    let mut other = Client::connect(broker.address()).unwrap();
+    let mut other = broker.client();
     let (waited, longest) = stranger::beside(broker.address(), || {
         std::thread::scope(|scope| {
             let attacking = scope.spawn(attack);

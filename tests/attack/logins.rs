@@ -9,12 +9,8 @@ use crate::support::waiting::Deadline;
 use crate::support::{Broker, Start, TestFolder, roles, users};
 use ottla_decisions::auth::sasl;
 use ottla_decisions::auth::scram::Mechanism;
-use ottla_messages::alter_user_scram_credentials_request::{
-    AlterUserScramCredentialsRequest, ScramCredentialUpsertion,
-};
+use ottla_messages::alter_user_scram_credentials_request::AlterUserScramCredentialsRequest;
 use ottla_messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResponse;
-use ottla_messages::sasl_authenticate_request::SaslAuthenticateRequest;
-use ottla_messages::sasl_authenticate_response::SaslAuthenticateResponse;
 use std::io::Write;
 use std::path::Path;
 use std::sync::Barrier;
@@ -48,7 +44,7 @@ impl Drop for End<'_> {
 /// Whether the broker accepts this token. It must answer in either case.
 fn shows(broker: &Broker, token: &str) -> bool {
     let mut client = users::name_mechanism(broker.address(), "OAUTHBEARER");
-    let answer = client.print_line(&format!("n,,\x01auth=Bearer {token}\x01\x01"));
+    let answer = client.authenticate(&format!("n,,\x01auth=Bearer {token}\x01\x01"));
     answer.error_code == 0 && answer.auth_bytes.is_empty()
 }
 
@@ -71,7 +67,7 @@ fn two_thousand_simultaneous_logins_are_all_checked_correctly() {
             2 => drop(users::come(broker.address(), "alice")),
             _ => {
                 let mut guessing = users::name_mechanism(broker.address(), "PLAIN");
-                assert_eq!(guessing.print_line("\0alice\0guessed").error_code, 58);
+                assert_eq!(guessing.authenticate("\0alice\0guessed").error_code, 58);
             }
         }
     };
@@ -124,31 +120,10 @@ fn a_login_stays_cheap_with_thousands_of_users() {
     assert!(each < Duration::from_millis(10), "{each:?}");
 }
 
-fn credential(user: &str, password: &str) -> ScramCredentialUpsertion {
-    let salt = password.as_bytes().to_vec();
-    ScramCredentialUpsertion {
-        name: user.into(),
-        mechanism: Mechanism::Sha256 as i8,
-        iterations: 4096,
-        salted_password: Mechanism::Sha256.salted_password(password, &salt, 4096).into(),
-        salt: salt.into(),
-    }
-}
-
 /// Whether the broker accepts this password. It must answer in either case.
 fn knows(broker: &Broker, user: &str, password: &str) -> bool {
-    let mut client = users::name_mechanism(broker.address(), "SCRAM-SHA-256");
-    let mut login = sasl::Client::scram(Mechanism::Sha256, user, password, "nonce".to_owned());
-    let mut token = Some(login.begin());
-    while let Some(auth_bytes) = token {
-        let auth_bytes = auth_bytes.into();
-        let answer: SaslAuthenticateResponse = client.call(2, &SaslAuthenticateRequest { auth_bytes }).unwrap();
-        if answer.error_code != 0 {
-            return false;
-        }
-        token = login.step(&answer.auth_bytes).unwrap();
-    }
-    true
+    let login = sasl::Client::scram(Mechanism::Sha256, user, password, "nonce".to_owned());
+    broker.client().log_in("SCRAM-SHA-256", login).is_some()
 }
 
 #[test]
@@ -167,7 +142,7 @@ fn during_a_password_change_only_the_old_or_new_password_is_accepted() {
     let mut admin = users::come(broker.address(), "admin");
     let mut change = |password: &str| {
         let request = AlterUserScramCredentialsRequest {
-            upsertions: vec![credential("carol", password)],
+            upsertions: vec![users::credential("carol", password)],
             ..AlterUserScramCredentialsRequest::default()
         };
         let answer: AlterUserScramCredentialsResponse = admin.call(0, &request).unwrap();

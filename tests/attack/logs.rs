@@ -4,17 +4,12 @@ use crate::duration;
 use crate::faults::Faults;
 use crate::stranger;
 use crate::support::client::{BROKER, Client, frame, produce_request};
-use crate::support::log::{batch, numbered, read_all};
+use crate::support::groups::{find_coordinator, try_commit};
+use crate::support::log::{batch, numbered, plain_batch, read_all};
 use crate::support::waiting::{Deadline, wait_for_value, wait_until};
 use crate::support::{Start, TestFolder};
 use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
 use ottla_messages::describe_log_dirs_response::DescribeLogDirsResponse;
-use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
-use ottla_messages::find_coordinator_response::FindCoordinatorResponse;
-use ottla_messages::offset_commit_request as commit;
-use ottla_messages::offset_commit_request::OffsetCommitRequest;
-use ottla_messages::offset_commit_response::OffsetCommitResponse;
-use ottla_records::build::BatchSpec;
 use std::io::Write;
 use std::net::TcpStream;
 use std::path::PathBuf;
@@ -40,14 +35,13 @@ fn constant_moves_between_log_dirs_lose_no_records() {
     let folder = TestFolder::make();
     let (dirs, start) = two_dirs(&folder);
     let broker = start.start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", LOGS, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", LOGS, &[]);
     // The broker creates a log when it is first used.
     (0..LOGS).for_each(|index| assert_eq!(client.offset_for("t", index, -1).unwrap(), (0, 0)));
     let ended = AtomicBool::new(false);
     let move_all = |seed: usize| {
-        let mut mover = Client::connect(broker.address()).unwrap();
+        let mut mover = broker.client();
         for step in seed.. {
             if ended.load(Ordering::Relaxed) {
                 break;
@@ -66,7 +60,7 @@ fn constant_moves_between_log_dirs_lose_no_records() {
         let mut failed = None;
         while began.elapsed() < duration() && failed.is_none() {
             for index in 0..LOGS {
-                let answer = client.produce("t", index, batch("r", 1, 100, BatchSpec::default()));
+                let answer = client.produce("t", index, plain_batch("r", 1, 100));
                 let answer = answer.unwrap();
                 failed =
                     failed.or(Some(answer).filter(|answer| (answer.error_code, answer.base_offset) != (0, written)));
@@ -86,7 +80,7 @@ fn constant_moves_between_log_dirs_lose_no_records() {
     check(&mut client, "now");
     assert!(broker.stop().0);
     let again = two_dirs(&folder).1.start();
-    check(&mut Client::connect(again.address()).unwrap(), "after a restart");
+    check(&mut again.client(), "after a restart");
 }
 
 /// The number of records that the copy in the new log dir does not have yet.
@@ -105,11 +99,10 @@ fn a_busy_partition_can_move_to_another_log_dir_on_a_slow_disk() {
     let faults = Faults::new(folder.path());
     let (dirs, start) = two_dirs(&folder);
     let broker = faults.under(start).start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
-    let records = batch("r", 1, 500_000, BatchSpec::default());
-    assert_eq!(client.produce("t", 0, records.clone()).unwrap().error_code, 0);
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &[]);
+    let records = plain_batch("r", 1, 500_000);
+    client.append("t", 0, records.clone());
     let is_in = |dir: &PathBuf| dir.join("t-0").exists();
     let target = dirs.iter().find(|dir| !is_in(dir)).unwrap();
     // While a sync takes a second, more records are written than may be missing at the end of a move.
@@ -136,11 +129,9 @@ fn recovery_does_not_read_the_unused_part_of_a_preallocated_segment() {
     let faults = Faults::new(folder.path());
     let start = || faults.under(Start::on(&folder.join("data")).set("log.preallocate", "true"));
     let broker = start().start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
-    let sent = client.produce("t", 0, batch("r", 1, 100, BatchSpec::default()));
-    assert_eq!(sent.unwrap().error_code, 0);
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &[]);
+    client.append("t", 0, plain_batch("r", 1, 100));
     broker.kill();
     let log = folder.join("data/t-0/00000000000000000000.log");
     assert_eq!(log.metadata().unwrap().len(), 1 << 30);
@@ -149,7 +140,7 @@ fn recovery_does_not_read_the_unused_part_of_a_preallocated_segment() {
     let broker = start().start();
     let reads = faults.reads();
     assert!((1..50).contains(&reads), "{reads}");
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     client.await_leaders().unwrap();
     assert_eq!(client.offset_for("t", 0, -1).unwrap(), (0, 1));
 }
@@ -163,13 +154,12 @@ fn records_that_cannot_be_flushed_are_not_acknowledged_even_after_a_retry() {
     let folder = TestFolder::make();
     let faults = Faults::new(folder.path());
     let broker = faults.under(two_dirs(&folder).1).start();
-    let connect = || Client::connect(broker.address()).unwrap();
+    let connect = || broker.client();
     let (mut first, mut second) = (connect(), connect());
-    assert_eq!(first.create_topic("t", 1, &DURABLE).unwrap(), 0);
-    first.await_leaders().unwrap();
+    first.create_ready_topic("t", 1, &DURABLE);
     let producer = first.init_producer().unwrap();
     let records = |sequence| batch("r", 1, 100, numbered(producer, sequence));
-    assert_eq!(first.produce("t", 0, records(0)).unwrap().error_code, 0);
+    first.append("t", 0, records(0));
     faults.only_in("/t-0");
     faults.syncs_take(Duration::from_secs(1));
     faults.syncs_fail(true);
@@ -191,7 +181,7 @@ fn a_log_dir_without_logs_goes_offline_if_its_disk_refuses_a_new_one() {
     let folder = TestFolder::make();
     let faults = Faults::new(folder.path());
     let broker = faults.under(two_dirs(&folder).1).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     faults.only_in("/refused-0");
     faults.syncs_fail(true);
     assert_eq!(client.create_topic("refused", 1, &[]).unwrap(), 0);
@@ -200,8 +190,8 @@ fn a_log_dir_without_logs_goes_offline_if_its_disk_refuses_a_new_one() {
         answer.results.iter().any(|dir| dir.error_code == STORAGE_ERROR)
     });
     assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    let records = batch("r", 1, 100, BatchSpec::default());
-    assert_eq!(client.produce("t", 0, records).unwrap().error_code, 0);
+    let records = plain_batch("r", 1, 100);
+    client.append("t", 0, records);
 }
 
 /// More requests than the broker has threads that may wait for a disk.
@@ -212,13 +202,12 @@ fn producers_that_wait_for_a_slow_disk_do_not_block_the_controller() {
     let folder = TestFolder::make();
     let faults = Faults::new(folder.path());
     let broker = faults.under(Start::on(&folder.join("data"))).start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &DURABLE).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &DURABLE);
     assert_eq!(client.offset_for("t", 0, -1).unwrap(), (0, 0));
     faults.only_in("/t-0");
     faults.syncs_take(Duration::from_secs(60));
-    let records = batch("r", 1, 100, BatchSpec::default());
+    let records = plain_batch("r", 1, 100);
     let request = frame(&produce_request(-1, "t", 0, records.clone()), 9, 1);
     let waiting = (0..WRITERS).map(|_| {
         let mut stream = TcpStream::connect(broker.address()).unwrap();
@@ -245,31 +234,11 @@ fn an_offset_commit_fails_if_it_cannot_be_flushed() {
     let faults = Faults::new(folder.path());
     let start = two_dirs(&folder).1.set("log.flush.interval.messages", "1");
     let broker = faults.under(start).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    let partition = commit::OffsetCommitRequestPartition {
-        committed_offset: 1,
-        ..Default::default()
-    };
-    let topic = commit::OffsetCommitRequestTopic {
-        name: "t".into(),
-        partitions: vec![partition],
-        ..Default::default()
-    };
-    let request = OffsetCommitRequest {
-        group_id: "g".into(),
-        generation_id_or_member_epoch: -1,
-        topics: vec![topic],
-        ..OffsetCommitRequest::default()
-    };
-    let find = FindCoordinatorRequest {
-        key: "g".into(),
-        ..FindCoordinatorRequest::default()
-    };
-    let mut commit = || -> i16 {
-        let _: FindCoordinatorResponse = client.call(3, &find).unwrap();
-        let answer: OffsetCommitResponse = client.call(8, &request).unwrap();
-        answer.topics[0].partitions[0].error_code
+    let mut commit = || {
+        find_coordinator(&mut client);
+        try_commit(&mut client, 1)
     };
     // Waits until the group's coordinator is created and loaded.
     wait_for_value(&mut commit, 0);
@@ -284,7 +253,7 @@ fn concurrent_log_dir_queries_and_changes_do_not_delay_other_clients() {
     let broker = two_dirs(&folder).1.start();
     let ended = AtomicBool::new(false);
     let again_and_again = |act: &(dyn Fn(&mut Client, usize) + Sync)| {
-        let mut client = Client::connect(broker.address()).unwrap();
+        let mut client = broker.client();
         let rounds = (0..).take_while(|_| !ended.load(Ordering::Relaxed));
         rounds.for_each(|round| act(&mut client, round));
     };

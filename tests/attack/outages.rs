@@ -6,7 +6,7 @@ use crate::silence::Wire;
 use crate::support::client::{Client, produce_request};
 use crate::support::cluster::{Cluster, LONG_TIMEOUTS, reassign};
 use crate::support::combined::Nodes;
-use crate::support::log::batch;
+use crate::support::log::plain_batch;
 use crate::support::roles::CLUSTER;
 use crate::support::transactional::{Producer, coordinator, until_ready};
 use crate::support::waiting::{eventually, wait_until};
@@ -18,12 +18,11 @@ use ottla_messages::add_partitions_to_txn_request::{
 use ottla_messages::describe_quorum_request::{DescribeQuorumRequest, PartitionData, TopicData};
 use ottla_messages::describe_quorum_response::DescribeQuorumResponse;
 use ottla_messages::metadata_response::{MetadataResponse, MetadataResponsePartition};
-use ottla_records::build::BatchSpec;
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
 fn records() -> Bytes {
-    batch("r", 1, 100, BatchSpec::default())
+    plain_batch("r", 1, 100)
 }
 
 fn write(client: &mut Client, topic: &str) -> i16 {
@@ -257,7 +256,7 @@ fn more_clients_than_threads_can_wait_for_the_stalled_disk_of_a_single_node() {
     let home = folder.path().display();
     let start = Start::on(folder.path()).set("log.dirs", &format!("{home}/data,{home}/more"));
     let broker = with_stalls(&faults, start).start();
-    let connect = || Client::connect(broker.address()).unwrap();
+    let connect = || broker.client();
     for topic in ["working", "stalled"] {
         assert_eq!(connect().create_topic(topic, 1, &[]).unwrap(), 0);
         assert_eq!(write(&mut connect(), topic), 0);
@@ -337,7 +336,7 @@ fn closed_connections_fence_neither_a_paused_broker_nor_one_whose_address_the_co
             .set("advertised.listeners", &format!("PLAINTEXT://127.0.0.1:{port}"))
             .start()
     });
-    let mut client = Client::connect(witness.address()).unwrap();
+    let mut client = witness.client();
     paused.suspended(|| {
         hidden.suspended(|| {
             killed.kill();

@@ -1,8 +1,8 @@
 //! Clients that send many Produce requests while followers are offline, and read no responses.
 
 use crate::support::client::{frame, produce_request};
-use crate::support::cluster::{Cluster, LONG_TIMEOUTS, led_by};
-use crate::support::log::{FIRST_TIMESTAMP, batch, numbered};
+use crate::support::cluster::{Cluster, LONG_TIMEOUTS};
+use crate::support::log::{FIRST_TIMESTAMP, batch, numbered, plain_batch};
 use crate::support::transactional::{Producer, coordinator};
 use bytes::Bytes;
 use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
@@ -16,7 +16,7 @@ use std::io::Write;
 use std::time::Duration;
 
 fn small() -> Bytes {
-    batch("r", 1, 100, BatchSpec::default())
+    plain_batch("r", 1, 100)
 }
 
 /// A request with one batch that waits for followers, and with many partitions of a topic that does not exist, which
@@ -35,10 +35,8 @@ fn with_strangers(partitions: usize) -> ProduceRequest {
 #[test]
 fn long_produce_responses_that_wait_for_followers_take_little_memory() {
     let cluster = Cluster::start(&LONG_TIMEOUTS);
-    cluster.create_topic("t", &[1, 2]);
-    let mut client = cluster.client(1);
-    client.metadata_when(led_by(1)).unwrap();
-    assert_eq!(client.produce("t", 0, small()).unwrap().error_code, 0);
+    let mut client = cluster.create_first_topic("t", &[1, 2]);
+    client.append("t", 0, small());
     let request = frame(&with_strangers(60_000), 8, 1);
     let before = cluster.broker(1).memory();
     cluster.broker(2).suspended(|| {
@@ -61,7 +59,7 @@ fn clients_that_read_no_responses_do_not_block_others() {
     cluster.create_topic("other", &[1]);
     let mut client = cluster.client(1);
     client.metadata_when(|metadata| metadata.topics.len() == 2).unwrap();
-    assert_eq!(client.produce("t", 0, small()).unwrap().error_code, 0);
+    client.append("t", 0, small());
     // Each response repeats the long topic name, so that all together do not fit into the buffers of a connection.
     let mut named = produce_request(-1, "t", 0, small());
     named.timeout_ms = 60_000;
@@ -100,10 +98,8 @@ fn requests_queued_behind_a_produce_leave_memory_for_follower_fetches() {
     ];
     let overrides: Vec<_> = LONG_TIMEOUTS.into_iter().chain(max).collect();
     let cluster = Cluster::start(&overrides);
-    cluster.create_topic("t", &[1, 2]);
-    let mut client = cluster.client(1);
-    client.metadata_when(led_by(1)).unwrap();
-    assert_eq!(client.produce("t", 0, small()).unwrap().error_code, 0);
+    let mut client = cluster.create_first_topic("t", &[1, 2]);
+    client.append("t", 0, small());
     // Together these names fill the largest allowed request.
     let topics = [32_000, 32_000, 32_000, 3_973].map(|length| MetadataRequestTopic {
         name: Some("t".repeat(length).into()),

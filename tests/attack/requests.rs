@@ -81,7 +81,7 @@ fn attack(broker: &Broker, controller: bool) -> Vec<String> {
             let before = broker.processor_time();
             let ask = if controller { beat } else { ask };
             let (waited, ()) = stranger::asking(broker.address(), ask, || {
-                let mut client = Client::connect(broker.address()).unwrap();
+                let mut client = broker.client();
                 client.stream.write_all(&request).unwrap();
                 // Waits for a response, or until the broker closes the connection because the request was invalid.
                 let _ = client.read_frame();
@@ -101,7 +101,7 @@ fn attack(broker: &Broker, controller: bool) -> Vec<String> {
 fn no_single_request_can_overload_a_broker() {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     for topic in ["t0", "__consumer_offsets"] {
         assert_eq!(client.create_topic(topic, 1, &[]).unwrap(), 0);
     }

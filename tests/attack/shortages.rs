@@ -3,13 +3,12 @@
 use crate::support::client::Client;
 use crate::support::cluster::{Cluster, DIRS, LONG_TIMEOUTS, led_by};
 use crate::support::http::metric;
-use crate::support::log::{batch, numbered, read_committed};
+use crate::support::log::{batch, numbered, plain_batch, read_committed};
 use crate::support::transactional::{Producer, coordinator};
 use crate::support::waiting::{TIMEOUT, wait_until};
 use crate::support::{Start, TestFolder, free_address};
 use ottla_messages::api_versions_request::ApiVersionsRequest;
 use ottla_messages::metadata_response::MetadataResponse;
-use ottla_records::build::BatchSpec;
 use std::fs::File;
 use std::io::{Read, Write};
 use std::path::PathBuf;
@@ -98,7 +97,7 @@ fn a_broker_that_cannot_create_a_log_leaves_the_isr_until_it_can() {
 fn a_coordinator_starts_once_its_log_can_be_created() {
     let folder = TestFolder::make();
     let broker = with_small_internal_topics(Start::on(folder.path())).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     client.metadata().unwrap();
     broker.limit_open_files(Some(0));
     coordinator(&mut client, "id");
@@ -127,7 +126,7 @@ fn producers_stop_at_the_reserve_and_resume_after_each_kind_of_deletion() {
     let disk = SmallDisk::mount();
     let http = free_address();
     let broker = disk.broker().set("ottla.http.listener", &http).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let deletions: [fn(&mut Client, &str); 3] = [
         |client, topic| assert!(client.delete_records(topic, 0, -1).unwrap().is_ok()),
         |client, topic| assert_eq!(client.set_topic_config(topic, "retention.ms", "1").unwrap(), 0),
@@ -155,7 +154,7 @@ fn producers_stop_at_the_reserve_and_resume_after_each_kind_of_deletion() {
 fn new_records_do_not_keep_deleted_ones_on_a_nearly_full_disk() {
     let disk = SmallDisk::mount();
     let broker = disk.broker().start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     create_topics(&mut client, &["t"]);
     // The records of one round fit above the reserve, but not those of two.
     for _ in 0..2 {
@@ -171,7 +170,7 @@ fn a_broker_survives_and_restarts_on_a_disk_without_a_free_byte() {
     // Without a reserve, the writes reach the disk.
     let start = || disk.broker().set("ottla.log.dir.reserved.bytes", "0").start();
     let mut broker = start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     create_topics(&mut client, &["t"]);
     let producer = client.init_producer().unwrap();
     let send = |client: &mut Client, sequence: i32| {
@@ -188,7 +187,7 @@ fn a_broker_survives_and_restarts_on_a_disk_without_a_free_byte() {
         if restarts {
             broker.kill();
             broker = start();
-            client = Client::connect(broker.address()).unwrap();
+            client = broker.client();
             client.await_leaders().unwrap();
         }
         assert_eq!(read_committed(&mut client, "t", 0).unwrap().len(), sequence as usize);
@@ -248,7 +247,7 @@ fn create_topics(client: &mut Client, topics: &[&str]) {
 }
 
 fn produce(client: &mut Client, topic: &str) -> i16 {
-    let records = batch("r", 1, 300_000, BatchSpec::default());
+    let records = plain_batch("r", 1, 300_000);
     client.produce_with(-1, topic, 0, records).unwrap().error_code
 }
 

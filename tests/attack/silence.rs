@@ -96,14 +96,14 @@ fn a_broker_is_not_fenced_when_its_connections_to_the_controller_hang() {
     let controller = controller.start();
     wire.leads_to(controller.port);
     let broker = session(roles::broker(Start::on(&folder.join("data")), 1, wire.port)).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     assert_eq!(client.create_topic("a", 1, &[]).unwrap(), 0);
     wire.falls_silent();
     let until = Instant::now() + Duration::from_secs(4);
     let began = Instant::now();
     assert_eq!(client.create_topic("b", 1, &[]).unwrap(), 0);
     assert!(began.elapsed() < Duration::from_secs(4), "{:?}", began.elapsed());
-    let mut direct = Client::connect(broker.address()).unwrap();
+    let mut direct = broker.client();
     while Instant::now() < until {
         assert_eq!(direct.metadata().unwrap().brokers.len(), 1, "it is not fenced");
         std::thread::sleep(Duration::from_millis(20));
@@ -120,7 +120,7 @@ fn a_controller_with_a_slow_disk_answers_requests_and_fences_no_brokers() {
     let faults = Faults::new(folder.path());
     let controller = faults.under(session(roles::controller(folder.path()))).start();
     let broker = session(roles::broker(Start::on(&folder.join("data")), 1, controller.port)).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     faults.syncs_take(Duration::from_secs(4));
     let describe = |stranger: &mut Client| {
         let answer: DescribeQuorumResponse = stranger.call(2, &DescribeQuorumRequest::default()).unwrap();

@@ -1,10 +1,8 @@
 //! A start that takes longer than all timeouts.
 
 use crate::faults::Faults;
-use crate::support::client::Client;
-use crate::support::log::{batch, read_all};
+use crate::support::log::{plain_batch, read_all};
 use crate::support::{Start, TestFolder, free_port, roles};
-use ottla_records::BatchSpec;
 use std::time::{Duration, Instant};
 
 /// Timeout of a broker's session and of its first registration.
@@ -33,11 +31,10 @@ fn slow_log_recovery_of_a_combined_node_does_not_block_its_controller() {
         faults.under(start)
     };
     let node = combined().start();
-    let mut client = Client::connect(node.address()).unwrap();
-    assert_eq!(client.create_topic(TOPIC, 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
-    let sent = batch("r", 3, 100, BatchSpec::default());
-    assert_eq!(client.produce(TOPIC, 0, sent).unwrap().error_code, 0);
+    let mut client = node.client();
+    client.create_ready_topic(TOPIC, 1, &[]);
+    let sent = plain_batch("r", 3, 100);
+    client.append(TOPIC, 0, sent);
     let properties = std::fs::read_to_string(folder.join("combined").join("meta.properties")).unwrap();
     let cluster = properties.lines().find_map(|line| line.strip_prefix("cluster.id="));
     roles::format(folder.path(), 1, cluster.unwrap(), &["other"]);
@@ -55,7 +52,7 @@ fn slow_log_recovery_of_a_combined_node_does_not_block_its_controller() {
         "the recovery was slow"
     );
     faults.reads_take(Duration::ZERO);
-    let mut client = Client::connect(node.address()).unwrap();
+    let mut client = node.client();
     client.metadata_when(|metadata| metadata.brokers.len() == 2).unwrap();
     client.await_leaders().unwrap();
     assert_eq!(read_all(&mut client, TOPIC, 0).unwrap().batches.len(), 1);

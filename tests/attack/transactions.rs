@@ -1,7 +1,8 @@
 //! Transactional records outside a transaction, and transactions whose producer is gone.
 
-use crate::support::client::{Client, frame};
-use crate::support::log::{FIRST_TIMESTAMP, batch, numbered};
+use crate::support::client::frame;
+use crate::support::groups::offset_fetch_request;
+use crate::support::log::{FIRST_TIMESTAMP, batch, numbered, plain_batch};
 use crate::support::transactional::Producer;
 use crate::support::waiting::{Deadline, wait_for_value, wait_until};
 use crate::support::{Start, TestFolder};
@@ -11,7 +12,6 @@ use ottla_messages::describe_transactions_response::DescribeTransactionsResponse
 use ottla_messages::list_transactions_request::ListTransactionsRequest;
 use ottla_messages::offset_commit_key::OffsetCommitKey;
 use ottla_messages::offset_commit_value::OffsetCommitValue;
-use ottla_messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
 use ottla_messages::offset_fetch_response::OffsetFetchResponse;
 use ottla_messages::produce_request::ProduceRequest;
 use ottla_messages::produce_response::ProduceResponse;
@@ -31,9 +31,8 @@ use std::time::Duration;
 fn records_without_an_open_transaction_are_refused_and_block_no_consumers() {
     let folder = TestFolder::make();
     let broker = Start::on(&folder.join("data")).start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 3, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 3, &[]);
     // This transactional id belongs to another producer.
     Producer::begin(&mut client, "a");
     let producer = client.init_producer().unwrap();
@@ -72,7 +71,7 @@ fn records_without_an_open_transaction_are_refused_and_block_no_consumers() {
             assert_eq!(found, codes, "{case}, version {version}");
         }
     }
-    client.produce("t", 0, batch("r", 1, 10, BatchSpec::default())).unwrap();
+    client.produce("t", 0, plain_batch("r", 1, 10)).unwrap();
     assert_eq!(client.stable_offset("t", 0).unwrap(), 1);
 }
 
@@ -89,10 +88,9 @@ fn stored(key: (i16, &impl Message), value: (i16, &impl Message), spec: BatchSpe
 /// Prepares the folder of a broker that was killed while producer 7 had an open transaction with these batches.
 fn left_open(folder: &TestFolder, status: i8, batches: &[(&str, Bytes)]) {
     let broker = Start::on(&folder.join("data")).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     for topic in ["__consumer_offsets", "__transaction_state", "t"] {
-        assert_eq!(client.create_topic(topic, 1, &[]).unwrap(), 0);
-        client.await_leaders().unwrap();
+        client.create_ready_topic(topic, 1, &[]);
         assert_eq!(client.offset_for(topic, 0, -1).unwrap(), (0, 0));
     }
     broker.kill();
@@ -131,7 +129,7 @@ fn a_transaction_left_open_by_a_kafka_broker_is_aborted_after_its_timeout() {
     let folder = TestFolder::make();
     left_open(&folder, ONGOING, &[("t", batch("r", 1, 10, open()))]);
     let broker = Start::on(&folder.join("data")).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     client.await_leaders().unwrap();
     // The log has the record and the marker that aborts it.
     wait_for_value(|| client.stable_offset("t", 0).unwrap(), 2);
@@ -153,15 +151,8 @@ fn offsets_of_a_transaction_in_prepare_commit_are_committed_at_startup() {
     let offsets = stored((1, &key), (3, &value), open());
     left_open(&folder, PREPARE_COMMIT, &[("__consumer_offsets", offsets)]);
     let broker = Start::on(&folder.join("data")).start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    let request = OffsetFetchRequest {
-        group_id: "g".into(),
-        topics: Some(vec![OffsetFetchRequestTopic {
-            name: "t".into(),
-            partition_indexes: vec![0],
-        }]),
-        ..OffsetFetchRequest::default()
-    };
+    let mut client = broker.client();
+    let request = offset_fetch_request(vec![0]);
     let fetch = || client.call::<_, OffsetFetchResponse>(7, &request).unwrap();
     Deadline::after(Duration::from_secs(30)).wait_for(fetch, |answer| {
         answer.topics.first().map(|topic| topic.partitions[0].committed_offset) == Some(42)
@@ -172,7 +163,7 @@ fn offsets_of_a_transaction_in_prepare_commit_are_committed_at_startup() {
 fn costly_patterns_for_transactional_ids_delay_no_other_client() {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     for id in 0..20 {
         Producer::begin(&mut client, &format!("{id}{}", "a".repeat(32_000)));
     }
@@ -203,7 +194,7 @@ fn costly_patterns_for_transactional_ids_delay_no_other_client() {
 fn a_transactional_id_repeated_in_a_request_is_described_once() {
     let folder = TestFolder::make();
     let broker = Start::on(&folder.join("data")).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     Producer::begin(&mut client, "a");
     let request = DescribeTransactionsRequest {
         transactional_ids: vec!["a".into(); 1_000],

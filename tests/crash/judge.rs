@@ -2,9 +2,8 @@
 
 use crate::script::{Model, Numbered, Partition, Step, Topic, Written, ask, await_heard};
 use crate::support::client::Client;
-use crate::support::log::{Read, Record, Stored, batch, content, read_all, records_of};
+use crate::support::log::{Read, Record, Stored, content, plain_batch, read_all, records_of};
 use bytes::Bytes;
-use ottla_records::BatchSpec;
 use std::collections::BTreeMap;
 
 /// Number of batches of a producer that a broker remembers to detect retries.
@@ -256,7 +255,7 @@ fn the_check_finds_lost_moved_duplicate_and_reappearing_records() {
 #[test]
 fn the_check_of_compacted_partitions_finds_lost_and_misplaced_records() {
     let stored = |at: i64, key: &str| {
-        let batch = batch(key, 3, 10, BatchSpec::default());
+        let batch = plain_batch(key, 3, 10);
         (at, content(&batch))
     };
     let written = |(base_offset, content): (i64, Bytes)| Written {

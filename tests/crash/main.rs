@@ -81,7 +81,7 @@ fn a_broker_recovers_from_a_second_crash_at_any_point() {
 fn second_lives(case: &str, end: impl Fn(Broker)) {
     let before = TestFolder::make();
     let broker = start(before.path(), None).expect("a broker");
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let mut model = Model::default();
     assert_eq!(
         script::play(&mut client, &script::first(), &mut model),

@@ -2,7 +2,7 @@
 
 use crate::doctor::{PATIENT, assert_healthy, await_report};
 use crate::support::client::Client;
-use crate::support::log::{batch, content, read_all};
+use crate::support::log::{content, plain_batch, read_all};
 use crate::support::tool::{self, Ran};
 use crate::support::users::AUTHORIZER;
 use crate::support::waiting::wait_until;
@@ -10,7 +10,6 @@ use crate::support::{Broker, Start, TestFolder};
 use bytes::Bytes;
 use ottla_messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use ottla_messages::delete_records_response::DeleteRecordsResponse;
-use ottla_records::BatchSpec;
 use ottla_types::ErrorCode;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -56,11 +55,7 @@ fn a_user_without_the_right_to_delete_is_refused() {
     let broker = start.set("allow.everyone.if.no.acl.found", "true").start();
     let mut client = connect(&broker);
     // An ordinary DeleteRecords is refused for such a topic.
-    assert_eq!(
-        client.create_topic("t", 1, &[("cleanup.policy", "compact")]).unwrap(),
-        0
-    );
-    client.await_leaders().unwrap();
+    client.create_ready_topic("t", 1, &[("cleanup.policy", "compact")]);
     for (operation, code, text) in [
         (READ, 1, "authorization failed"),
         (DELETE, 0, "Nothing is at stake in t-0."),
@@ -124,25 +119,19 @@ fn refuse_then_accept(folder: &TestFolder, broker: Broker, shown: &str, left: &[
 fn filled(start: Start) -> Broker {
     let broker = start.start();
     let mut client = connect(&broker);
-    assert_eq!(
-        client
-            .create_topic("t", 1, &[("internal.segment.bytes", "700")])
-            .unwrap(),
-        0
-    );
-    client.await_leaders().unwrap();
+    client.create_ready_topic("t", 1, &[("internal.segment.bytes", "700")]);
     for _ in 0..6 {
-        assert_eq!(client.produce("t", 0, record()).unwrap().error_code, 0);
+        client.append("t", 0, record());
     }
     broker
 }
 
 fn record() -> Bytes {
-    batch("t", 1, 200, BatchSpec::default())
+    plain_batch("t", 1, 200)
 }
 
 fn connect(broker: &Broker) -> Client {
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     client.await_leaders().unwrap();
     client
 }

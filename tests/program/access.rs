@@ -2,7 +2,8 @@
 
 use crate::support::certificates::{Authority, connect};
 use crate::support::client::{Client, fetch_request};
-use crate::support::log::batch;
+use crate::support::groups::join_request;
+use crate::support::log::plain_batch;
 use crate::support::transactional::Producer;
 use crate::support::users::AUTHORIZER;
 use crate::support::{Start, TestFolder, free_address, http, roles, users};
@@ -17,12 +18,10 @@ use ottla_messages::fetch_request::FetchRequest;
 use ottla_messages::fetch_response::FetchResponse;
 use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
 use ottla_messages::find_coordinator_response::FindCoordinatorResponse;
-use ottla_messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use ottla_messages::join_group_response::JoinGroupResponse;
 use ottla_messages::sync_group_request::SyncGroupRequest;
 use ottla_messages::sync_group_response::SyncGroupResponse;
 use ottla_node::api::APIS;
-use ottla_records::build::BatchSpec;
 use protocol_tests::codec::decode;
 use protocol_tests::declarations::Declarations;
 use protocol_tests::sample::{Plan, fill};
@@ -176,10 +175,8 @@ fn http_requests_do_not_get_the_permissions_of_the_broker() {
         .set("super.users", "User:CN=broker,O=Ottla")
         .start();
     let mut client = connect(broker.port, &authority, Some(&own)).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
-    let written = client.produce("t", 0, batch("a-secret", 1, 10, BatchSpec::default()));
-    assert_eq!(written.unwrap().error_code, 0);
+    client.create_ready_topic("t", 1, &[]);
+    client.append("t", 0, plain_batch("a-secret", 1, 10));
     for path in ["/api/messages?topic=t", "/api/topic?topic=t", "/api/cluster"] {
         let (status, body) = http::get(&address, path);
         assert_eq!(status, 403, "{path}: {body}");
@@ -263,8 +260,7 @@ fn a_fetch_session_can_only_be_used_by_the_user_that_began_it() {
     let folder = TestFolder::make();
     let broker = users::broker(folder.path()).start();
     let mut admin = users::come(broker.address(), "admin");
-    assert_eq!(admin.create_topic("hidden", 1, &[]).unwrap(), 0);
-    admin.await_leaders().unwrap();
+    admin.create_ready_topic("hidden", 1, &[]);
     let id = fetch_in_session(&mut admin, fetch_request("hidden", 0, 0), 0, 0).session_id;
     assert!(id > 0);
     let mut bob = users::come(broker.address(), "bob");
@@ -305,8 +301,7 @@ fn a_waiting_fetch_is_denied_after_its_acl_is_removed() {
     let folder = TestFolder::make();
     let broker = users::broker(folder.path()).start();
     let mut admin = users::come(broker.address(), "admin");
-    assert_eq!(admin.create_topic("t", 1, &[]).unwrap(), 0);
-    admin.await_leaders().unwrap();
+    admin.create_ready_topic("t", 1, &[]);
     admin.allow("alice", READ, (TOPIC, "t"));
     let mut alice = users::come(broker.address(), "alice");
     assert_eq!(alice.fetch("t", 0, 0).unwrap().error_code, 0);
@@ -329,8 +324,7 @@ fn a_waiting_fetch_is_denied_after_its_acl_is_removed() {
     (0..50).for_each(|_| drop(admin.metadata().unwrap()));
     let removed: DeleteAclsResponse = admin.call(3, &DeleteAclsRequest { filters: vec![filter] }).unwrap();
     assert_eq!(removed.filter_results[0].matching_acls.len(), 1);
-    let written = admin.produce("t", 0, batch("late", 1, 10, BatchSpec::default()));
-    assert_eq!(written.unwrap().error_code, 0);
+    admin.append("t", 0, plain_batch("late", 1, 10));
     let answer: FetchResponse = alice.answer(11, id).unwrap();
     assert_eq!(answer.responses[0].partitions[0].error_code, TOPIC_DENIED);
 }
@@ -378,18 +372,8 @@ fn a_classic_group_member_cannot_find_out_whether_a_hidden_topic_exists() {
         != 0
     {}
     let mut assigned = |topic: &str| {
-        let protocol = JoinGroupRequestProtocol {
-            name: "range".into(),
-            metadata: wanting(topic),
-        };
-        let mut join = JoinGroupRequest {
-            group_id: "g".into(),
-            session_timeout_ms: 30_000,
-            rebalance_timeout_ms: 30_000,
-            protocol_type: "consumer".into(),
-            protocols: vec![protocol],
-            ..JoinGroupRequest::default()
-        };
+        let mut join = join_request("g", 30_000);
+        join.protocols[0].metadata = wanting(topic);
         let named: JoinGroupResponse = alice.call(9, &join).unwrap();
         join.member_id = named.member_id;
         let joined: JoinGroupResponse = alice.call(9, &join).unwrap();
@@ -444,7 +428,7 @@ fn transaction_markers_are_not_written_to_topics_without_write_permission() {
 fn records_of_internal_topics_cannot_be_deleted() {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     await_coordinator(&mut client, "g");
     let policy = client.set_topic_config(OFFSETS, "cleanup.policy", "compact,delete");
     assert_eq!(policy.unwrap(), 0);

@@ -1,13 +1,8 @@
 //! OAUTHBEARER logins with tokens of an identity provider. The broker gets the keys from a file or over HTTP.
 
-use crate::support::client::Client;
 use crate::support::provider::{Key, serve};
 use crate::support::waiting::wait_until;
-use crate::support::{Broker, Start, TestFolder};
-use ottla_messages::sasl_authenticate_request::SaslAuthenticateRequest;
-use ottla_messages::sasl_authenticate_response::SaslAuthenticateResponse;
-use ottla_messages::sasl_handshake_request::SaslHandshakeRequest;
-use ottla_messages::sasl_handshake_response::SaslHandshakeResponse;
+use crate::support::{Broker, Start, TestFolder, users};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
@@ -28,27 +23,15 @@ pub fn broker(folder: &Path) -> Start {
         )
 }
 
-fn authenticate(client: &mut Client, message: &str) -> SaslAuthenticateResponse {
-    let request = SaslAuthenticateRequest {
-        auth_bytes: message.to_owned().into_bytes().into(),
-    };
-    client.call(2, &request).unwrap()
-}
-
 /// Logs in with a token. Returns the lifetime of the session or the error message.
 fn login(broker: &Broker, token: &str) -> Result<i64, String> {
-    let mut client = Client::connect(broker.address()).unwrap();
-    let named = SaslHandshakeRequest {
-        mechanism: "OAUTHBEARER".into(),
-    };
-    let answer: SaslHandshakeResponse = client.call(1, &named).unwrap();
-    assert_eq!(answer.error_code, 0);
-    let answer = authenticate(&mut client, &format!("n,,\x01auth=Bearer {token}\x01\x01"));
+    let mut client = users::name_mechanism(broker.address(), "OAUTHBEARER");
+    let answer = client.authenticate(&format!("n,,\x01auth=Bearer {token}\x01\x01"));
     if answer.auth_bytes.is_empty() {
         client.metadata().expect("it is let in");
         return Ok(answer.session_lifetime_ms);
     }
-    let answer = authenticate(&mut client, "\x01");
+    let answer = client.authenticate("\x01");
     assert_eq!(answer.error_code, 58);
     Err(answer.error_message.unwrap().into())
 }

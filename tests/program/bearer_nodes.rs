@@ -87,11 +87,7 @@ fn topics(port: u16, config: &Path, more: &[&str]) -> Output {
     let server = format!("127.0.0.1:{port}");
     let config = config.display().to_string();
     let words = ["topics", "--bootstrap-server", &server, "--command-config", &config];
-    let start = words
-        .iter()
-        .chain(more)
-        .fold(Start::bare(), |start, word| start.argument(word));
-    start.run()
+    Start::bare().arguments(&words).arguments(more).run()
 }
 
 #[test]

@@ -1,6 +1,5 @@
 //! The command line of the program: commands and their help, `--port`, the defaults for experiments, and systemd.
 
-use crate::support::client::Client;
 use crate::support::{Start, TestFolder, free_port, http, tool};
 use std::fs;
 use std::io::{self};
@@ -99,7 +98,7 @@ fn the_port_option_sets_the_port_unless_listeners_are_configured() {
         "{refused:?}"
     );
     let broker = Start::bare().argument("--memory").argument("--port=0").start();
-    let metadata = Client::connect(broker.address()).unwrap().metadata().unwrap();
+    let metadata = broker.client().metadata().unwrap();
     assert_eq!(metadata.brokers[0].port, i32::from(broker.port));
     let refused = tool::run("--memory --port 0 --override listeners=PLAINTEXT://127.0.0.1:0");
     assert!(
@@ -185,7 +184,7 @@ fn new_groups_wait_for_more_members_only_with_a_file_and_data_on_disk() {
         (vec![set, "--memory"], 7),
     ] {
         let start = Start::on(&folder.join("data"));
-        let broker = arguments.iter().fold(start, |start, word| start.argument(word)).start();
+        let broker = start.arguments(&arguments).start();
         let configs = tool::ask(broker.port, "configs --describe --broker 1 --all");
         assert!(configs.contains(&format!("  {DELAY}={expected} ")), "{arguments:?}");
     }
@@ -196,12 +195,8 @@ fn a_formatted_folder_has_no_unsupported_features() {
     for options in ["", "-r 4.4"] {
         let folder = TestFolder::make();
         let (file, data) = (folder.join("server.properties"), folder.join("data"));
-        fs::write(&file, format!("log.dirs={}", data.display())).unwrap();
-        let file = file.display();
-        let formatted = tool::run(&format!(
-            "storage format -t AAAAAAAAAAAAAAAAAAAAAQ -s -c {file} {options}"
-        ));
-        assert_eq!(formatted.code, Some(0), "{formatted:?}");
+        let settings = format!("log.dirs={}", data.display());
+        tool::format(&file, &settings, &format!("-t AAAAAAAAAAAAAAAAAAAAAQ -s {options}"));
         let (_, log) = Start::on(&data).start().stop();
         assert!(!log.contains(".version"), "{options}: {log}");
     }

@@ -1,6 +1,5 @@
 //! Each setting is honoured, has no meaning here, or is refused, and the program says which.
 
-use crate::support::client::Client;
 use crate::support::terminal::Terminal;
 use crate::support::{Start, TestFolder, users};
 use ottla_messages::api_versions_request::ApiVersionsRequest;
@@ -112,7 +111,7 @@ fn a_listener_may_have_its_own_limit_for_logins() {
     let key = "listener.name.sasl_plaintext.sasl.server.max.receive.size";
     for (limit, is_answered) in [("5", false), ("500", true)] {
         let broker = users::broker(folder.path()).set(key, limit).start();
-        let mut client = Client::connect(broker.address()).unwrap();
+        let mut client = broker.client();
         let answer: io::Result<ApiVersionsResponse> = client.call(0, &ApiVersionsRequest::default());
         assert_eq!(answer.is_ok(), is_answered, "{limit}");
         broker.stop();
@@ -123,7 +122,7 @@ fn a_listener_may_have_its_own_limit_for_logins() {
 fn the_default_lag_of_copies_cannot_be_raised_above_the_local_retention() {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).set("log.local.retention.ms", "1000").start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let mut set = |lag| client.set_config(4, "1", "log.remote.copy.lag.ms", lag).unwrap();
     assert_ne!(set("1001"), 0);
     assert_eq!(set("1000"), 0);

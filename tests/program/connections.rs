@@ -2,7 +2,7 @@
 //! connection is closed to make room for a broker. Also pipelined requests.
 
 use crate::support::client::{BROKER, Client, fetch_request, frame, produce_request};
-use crate::support::log::{batch, numbered};
+use crate::support::log::{batch, numbered, plain_batch};
 use crate::support::transactional::Producer;
 use crate::support::{Start, TestFolder, free_port, tool};
 use ottla_messages::api_versions_request::ApiVersionsRequest;
@@ -135,10 +135,9 @@ fn the_broker_stops_reading_requests_at_queued_max_request_bytes() {
         .set("socket.request.max.bytes", "100000")
         .set("queued.max.request.bytes", "100000")
         .start();
-    let mut greedy = Client::connect(broker.address()).unwrap();
-    assert_eq!(greedy.create_topic("t", 1, &[]).unwrap(), 0);
-    greedy.await_leaders().unwrap();
-    let max = || batch("a", 1, 99_000, BatchSpec::default());
+    let mut greedy = broker.client();
+    greedy.create_ready_topic("t", 1, &[]);
+    let max = || plain_batch("a", 1, 99_000);
     for _ in 0..3 {
         assert_eq!(
             greedy.produce("t", 0, max()).unwrap().error_code,
@@ -155,7 +154,7 @@ fn the_broker_stops_reading_requests_at_queued_max_request_bytes() {
         .unwrap();
     drop(greedy);
     assert!(is_answered(&mut modest));
-    assert_eq!(modest.produce("t", 0, max()).unwrap().error_code, 0);
+    modest.append("t", 0, max());
 }
 
 #[test]
@@ -170,11 +169,10 @@ fn stored_passwords_do_not_count_towards_queued_max_request_bytes() {
         broker.port,
         &format!("configs --alter --user {user} --add-config SCRAM-SHA-256=[password=p]"),
     );
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
-    let max = batch("a", 1, 99_000, BatchSpec::default());
-    assert_eq!(client.produce("t", 0, max).unwrap().error_code, 0);
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &[]);
+    let max = plain_batch("a", 1, 99_000);
+    client.append("t", 0, max);
 }
 
 #[test]
@@ -243,9 +241,8 @@ fn a_waiting_fetch_does_not_extend_connections_max_idle_ms() {
     let broker = Start::on(&folder.join("data"))
         .set("connections.max.idle.ms", "3000")
         .start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("quiet", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("quiet", 1, &[]);
     let fetch = FetchRequest {
         min_bytes: 1,
         max_wait_ms: i32::MAX,
@@ -265,9 +262,8 @@ fn next_answered(client: &mut Client) -> i32 {
 fn responses_are_sent_in_order_without_waiting_for_later_requests() {
     let folder = TestFolder::make();
     let broker = Start::on(&folder.join("data")).start();
-    let mut writer = Client::connect(broker.address()).unwrap();
-    assert_eq!(writer.create_topic("quiet", 1, &[]).unwrap(), 0);
-    writer.await_leaders().unwrap();
+    let mut writer = broker.client();
+    writer.create_ready_topic("quiet", 1, &[]);
     let partition = FetchPartition {
         partition_max_bytes: 1 << 20,
         ..FetchPartition::default()
@@ -290,12 +286,10 @@ fn responses_are_sent_in_order_without_waiting_for_later_requests() {
         frame(&waits, 11, 3),
         frame(&quick, 0, 4),
     ];
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     client.stream.write_all(&together.concat()).unwrap();
     assert_eq!([next_answered(&mut client), next_answered(&mut client)], [1, 2]);
-    writer
-        .produce("quiet", 0, batch("quiet", 1, 50, BatchSpec::default()))
-        .unwrap();
+    writer.produce("quiet", 0, plain_batch("quiet", 1, 50)).unwrap();
     assert_eq!([next_answered(&mut client), next_answered(&mut client)], [3, 4]);
 }
 
@@ -307,12 +301,11 @@ fn many_connections_do_not_use_up_the_open_files_for_logs() {
         .set("socket.listen.backlog.size", "1000")
         .open_files(OPEN_FILES)
         .start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let all: Vec<Client> = (0..300).map(|_| guest(broker.address())).collect();
-    assert_eq!(client.create_topic("t", OPEN_FILES as i32, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    client.create_ready_topic("t", OPEN_FILES as i32, &[]);
     for partition in 0..OPEN_FILES as i32 {
-        let answer = client.produce("t", partition, batch("a", 1, 10, BatchSpec::default()));
+        let answer = client.produce("t", partition, plain_batch("a", 1, 10));
         assert_eq!(answer.unwrap().error_code, 0, "partition {partition}");
     }
     drop(all);
@@ -322,9 +315,8 @@ fn many_connections_do_not_use_up_the_open_files_for_logs() {
 fn a_request_that_arrives_with_the_end_of_its_connection_does_not_change_a_transaction() {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &[]);
     let mut producer = Producer::begin(&mut client, "x");
     assert_eq!(producer.add(&mut client, "t", 0), 0);
     let late = EndTxnRequest {
@@ -334,7 +326,7 @@ fn a_request_that_arrives_with_the_end_of_its_connection_does_not_change_a_trans
         committed: true,
     };
     let is_dropped = |request: &[u8]| {
-        let mut old = Client::connect(broker.address()).unwrap();
+        let mut old = broker.client();
         broker.suspended(|| {
             old.stream.write_all(request).unwrap();
             old.stream.shutdown(Shutdown::Write).unwrap();
@@ -361,9 +353,8 @@ fn a_request_that_arrives_with_the_end_of_its_connection_does_not_change_a_trans
 fn a_huge_fetch_stops_waiting_when_its_client_has_left() {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &[]);
     let mut request = fetch_request("t", 0, 0);
     (request.max_wait_ms, request.min_bytes) = (i32::MAX, 1);
     request.topics[0].partitions.resize(40_000, FetchPartition::default());
@@ -376,9 +367,8 @@ fn a_huge_fetch_stops_waiting_when_its_client_has_left() {
 fn a_commit_is_dropped_even_if_most_of_its_delay_was_before_its_client_left() {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
-    let mut producer = Client::connect(broker.address()).unwrap();
-    assert_eq!(producer.create_topic("t", 1, &[]).unwrap(), 0);
-    producer.await_leaders().unwrap();
+    let mut producer = broker.client();
+    producer.create_ready_topic("t", 1, &[]);
     let fetch = |max_wait_ms| {
         let request = FetchRequest {
             max_wait_ms,
@@ -392,13 +382,11 @@ fn a_commit_is_dropped_even_if_most_of_its_delay_was_before_its_client_left() {
         fetch(60_000),
         frame(&OffsetCommitRequest::default(), 8, 1),
     ];
-    let mut leaving = Client::connect(broker.address()).unwrap();
+    let mut leaving = broker.client();
     leaving.stream.write_all(&requests.concat()).unwrap();
     assert!(is_answered(&mut leaving));
     leaving.stream.shutdown(Shutdown::Write).unwrap();
-    producer
-        .produce("t", 0, batch("a", 1, 10, BatchSpec::default()))
-        .unwrap();
+    producer.produce("t", 0, plain_batch("a", 1, 10)).unwrap();
     assert!(is_answered(&mut leaving));
     assert!(is_closed(&mut leaving));
 }

@@ -1,8 +1,8 @@
 //! A controller in its own process, tested through the requests of brokers and other controllers that fetch its log.
 
-use crate::support::client::Client;
+use crate::support::client::{Client, create_request, new_topic};
 use crate::support::waiting::wait_for;
-use crate::support::{Broker, Start, TestFolder, roles};
+use crate::support::{Broker, Start, TestFolder, roles, tool};
 use bytes::Bytes;
 use ottla_messages::add_raft_voter_request::AddRaftVoterRequest;
 use ottla_messages::add_raft_voter_response::AddRaftVoterResponse;
@@ -38,9 +38,9 @@ use ottla_messages::wire::Reader;
 use ottla_messages::writer::Records;
 use ottla_messages::{
     Message, add_raft_voter_request as voter, begin_quorum_epoch_request as begin,
-    broker_registration_request as registration, create_topics_request as create, describe_quorum_request as quorum,
-    end_quorum_epoch_request as end, fetch_request as fetch, fetch_snapshot_request as snapshot,
-    update_raft_voter_request as update, vote_request as vote,
+    broker_registration_request as registration, describe_quorum_request as quorum, end_quorum_epoch_request as end,
+    fetch_request as fetch, fetch_snapshot_request as snapshot, update_raft_voter_request as update,
+    vote_request as vote,
 };
 use ottla_records::batch::batches;
 use ottla_types::Uuid;
@@ -72,32 +72,24 @@ fn format(folder: &TestFolder) {
     format_with(
         folder,
         "controller.quorum.bootstrap.servers=127.0.0.1:1",
-        &["--standalone"],
+        "--standalone",
     );
 }
 
-fn format_with(folder: &TestFolder, voters: &str, options: &[&str]) {
+fn format_with(folder: &TestFolder, voters: &str, options: &str) {
     let file = folder.join("server.properties");
     let text = format!(
         "process.roles=controller\nnode.id=100\ncontroller.listener.names=CONTROLLER\n\
          listeners=CONTROLLER://127.0.0.1:1\n{voters}\nlog.dirs={}\n",
         folder.join("data").display()
     );
-    std::fs::write(&file, text).unwrap();
-    let arguments = [&["storage", "format", "-t", CLUSTER], options, &["-c"]].concat();
-    let start = arguments.iter().fold(Start::bare(), |start, text| start.argument(text));
-    let output = start.argument(&file.display().to_string()).run();
-    assert!(output.status.success(), "{output:?}");
-}
-
-fn connect(node: &Broker) -> Client {
-    Client::connect(node.address()).unwrap()
+    tool::format(&file, &text, &format!("-t {CLUSTER} {options}"));
 }
 
 fn started(folder: &TestFolder) -> (Broker, Client) {
     format(folder);
     let node = with_settings(folder).start();
-    let client = connect(&node);
+    let client = node.client();
     (node, client)
 }
 
@@ -191,14 +183,8 @@ fn beat(
 
 fn topic(name: &str) -> CreateTopicsRequest {
     CreateTopicsRequest {
-        topics: vec![create::CreatableTopic {
-            name: name.into(),
-            num_partitions: 1,
-            replication_factor: 1,
-            ..Default::default()
-        }],
         timeout_ms: 10_000,
-        ..Default::default()
+        ..create_request([new_topic(name, 1, 1)])
     }
 }
 
@@ -352,7 +338,7 @@ fn a_follower_with_a_diverging_log_is_told_where_to_truncate() {
     let end = first.high_watermark;
     node.kill();
     let node = with_settings(&folder).start();
-    let mut client = connect(&node);
+    let mut client = node.client();
     for (case, offset, epoch, expected) in [
         ("in step", end, 1, (-1, -1)),
         ("more of an epoch than there was", end + 5, 1, (1, end)),
@@ -393,7 +379,7 @@ fn a_new_follower_can_fetch_the_metadata_snapshot_in_parts() {
     format(&folder);
     let settings = with_settings(&folder).set("metadata.log.max.record.bytes.between.snapshots", "1");
     let node = settings.start();
-    let mut client = connect(&node);
+    let mut client = node.client();
     // The snapshot is written in the background.
     let fetch = || ask(&mut client, 17, &fetch_from(0, 0, 1)).1;
     let partition = wait_for(fetch, |partition| partition.snapshot_id.end_offset >= 0);
@@ -554,7 +540,7 @@ fn a_broker_can_register_send_heartbeats_and_request_its_shutdown() {
     assert_eq!(created.topics[0].error_code, 0);
     drop(node);
     let node = with_settings(&folder).start();
-    let mut client = connect(&node);
+    let mut client = node.client();
     assert!(!beat(&mut client, epoch, |_| ()).is_fenced, "its session begins afresh");
     let leaving = beat(&mut client, epoch, |request| request.want_shut_down = true);
     assert!(
@@ -698,13 +684,13 @@ fn other_nodes_cannot_change_the_address_of_the_only_voter() {
             format(&folder);
             with_settings(&folder)
         } else {
-            format_with(&folder, &format!("{VOTERS}=100@127.0.0.1:1"), &[]);
+            format_with(&folder, &format!("{VOTERS}=100@127.0.0.1:1"), "");
             with_settings(&folder)
                 .set("controller.quorum.bootstrap.servers", "")
                 .set(VOTERS, "100@127.0.0.1:1")
         };
         let node = start.start();
-        let mut client = connect(&node);
+        let mut client = node.client();
         let before = described(&mut client);
         let partition = &before.topics[0].partitions[0];
         let request = UpdateRaftVoterRequest {

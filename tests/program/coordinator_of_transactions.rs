@@ -48,7 +48,7 @@ fn start(folder: &TestFolder) -> (Broker, Client) {
     let broker = Start::on(folder.path())
         .set("transaction.state.log.num.partitions", "2")
         .start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     coordinator(&mut client);
     (broker, client)
 }
@@ -193,8 +193,7 @@ fn read_from(client: &mut Client, topic: &str, fetch_offset: i64) -> PartitionDa
 fn the_last_stable_offset_advances_only_when_a_transaction_ends() {
     let folder = TestFolder::make();
     let (_broker, mut client) = start(&folder);
-    assert_eq!(client.create_topic(TOPIC, 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    client.create_ready_topic(TOPIC, 1, &[]);
     let producer = init(&mut client, 60_000);
     for (sequence, commit, completed, seen) in
         [(0, true, "CompleteCommit", (2, 0)), (1, false, "CompleteAbort", (4, 1))]
@@ -213,8 +212,7 @@ fn the_last_stable_offset_advances_only_when_a_transaction_ends() {
 fn a_new_producer_fences_the_old_one_and_aborts_its_transaction() {
     let folder = TestFolder::make();
     let (_broker, mut client) = start(&folder);
-    assert_eq!(client.create_topic(TOPIC, 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    client.create_ready_topic(TOPIC, 1, &[]);
     let old = init(&mut client, 60_000);
     assert_eq!(add(&mut client, old), 0);
     assert_eq!(produce(&mut client, old, 0, "old"), 0);
@@ -238,8 +236,7 @@ fn a_new_producer_fences_the_old_one_and_aborts_its_transaction() {
 fn a_transaction_that_is_open_for_too_long_is_aborted() {
     let folder = TestFolder::make();
     let (_broker, mut client) = start(&folder);
-    assert_eq!(client.create_topic(TOPIC, 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    client.create_ready_topic(TOPIC, 1, &[]);
     let producer = init(&mut client, 1);
     assert_eq!(add(&mut client, producer), 0);
     wait_for_value(|| state(&mut client), "CompleteAbort");
@@ -250,8 +247,7 @@ fn a_transaction_that_is_open_for_too_long_is_aborted() {
 fn a_prepared_commit_is_completed_after_the_coordinator_was_killed() {
     let folder = TestFolder::make();
     let (mut broker, mut client) = start(&folder);
-    assert_eq!(client.create_topic(TOPIC, 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    client.create_ready_topic(TOPIC, 1, &[]);
     let producer = init(&mut client, 60_000);
     for round in 0..5 {
         assert_eq!(add(&mut client, producer), 0);

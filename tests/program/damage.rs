@@ -2,13 +2,13 @@
 //! matter whether it was stopped cleanly or killed.
 
 use crate::support::client::Client;
-use crate::support::log::{batch, content, numbered, read_all};
+use crate::support::log::{batch, content, numbered, plain_batch, read_all};
 use crate::support::random::Random;
 use crate::support::waiting::Deadline;
 use crate::support::{Broker, Start, TestFolder};
 use bytes::Bytes;
 use ottla_messages::writer::Records;
-use ottla_records::{BatchSpec, batches};
+use ottla_records::batches;
 use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
@@ -33,17 +33,16 @@ fn bases() -> [Base; 2] {
     [true, false].map(|clean| {
         let folder = TestFolder::make();
         let broker = Start::on(&folder.join("data")).start();
-        let mut client = Client::connect(broker.address()).unwrap();
+        let mut client = broker.client();
         let small = [("internal.segment.bytes", "700"), ("index.interval.bytes", "1")];
         let producer = client.init_producer().unwrap();
         let mut topics = Vec::new();
         for (name, start) in [("hurt", 0), ("trimmed", TRIMMED_TO), ("other", 0)] {
-            assert_eq!(client.create_topic(name, 1, &small).unwrap(), 0);
-            client.await_leaders().unwrap();
+            client.create_ready_topic(name, 1, &small);
             let sent = (0..BATCHES).map(|at| batch(name, 1, 200, numbered(producer, at as i32)));
             let sent: Vec<Bytes> = sent.collect();
             for batch in &sent {
-                assert_eq!(client.produce(name, 0, batch.clone()).unwrap().error_code, 0);
+                client.append(name, 0, batch.clone());
             }
             if start > 0 {
                 assert_eq!(client.delete_records(name, 0, start).unwrap(), Ok(start));
@@ -106,7 +105,7 @@ impl Base {
                 .offset_for(name, 0, crate::support::log::FIRST_TIMESTAMP)
                 .expect(&case);
             assert_eq!(found, (0, *start), "{case}: the first record by its time in {name}");
-            let new = batch("new", 1, 20, BatchSpec::default());
+            let new = plain_batch("new", 1, 20);
             let answer = client.produce(name, 0, new).expect(&case);
             assert_eq!((answer.error_code, answer.base_offset), (0, BATCHES), "{case}: {name}");
         }
@@ -114,7 +113,7 @@ impl Base {
 
     fn unharmed(&self, case: &str, harm: impl FnOnce(&Path)) {
         let (_copy, broker) = self.start(case, harm);
-        let mut client = Client::connect(broker.address()).unwrap();
+        let mut client = broker.client();
         self.whole(case, &mut client, &[]);
         stops(case, broker);
     }
@@ -259,13 +258,12 @@ fn the_log_start_offset_checkpoint_is_current_after_a_crash() {
 fn the_recovery_point_advances_past_full_segments() {
     let folder = TestFolder::make();
     let broker = Start::on(&folder.join("data")).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let small = [("internal.segment.bytes", "700")];
-    assert_eq!(client.create_topic("full", 1, &small).unwrap(), 0);
-    client.await_leaders().unwrap();
+    client.create_ready_topic("full", 1, &small);
     for _ in 0..BATCHES {
-        let sent = batch("full", 1, 200, BatchSpec::default());
-        assert_eq!(client.produce("full", 0, sent).unwrap().error_code, 0);
+        let sent = plain_batch("full", 1, 200);
+        client.append("full", 0, sent);
     }
     let logs = files(&folder.join("data/full-0"), ".log");
     let active = logs.last().unwrap().file_stem().unwrap().to_string_lossy().into_owned();
@@ -319,7 +317,7 @@ fn a_flipped_bit_makes_only_its_own_batch_unreadable() {
         for at in [0, 4, 10] {
             let case = format!("a flipped bit in the batch at {at}");
             let (_copy, broker) = base.start(&case, |data| flip(&data.join("hurt-0"), at));
-            let mut client = Client::connect(broker.address()).unwrap();
+            let mut client = broker.client();
             base.whole(&case, &mut client, &["hurt"]);
             let case = format!("{case}, {}", base.case);
             for wanted in (0..BATCHES).filter(|wanted| *wanted != at) {
@@ -373,7 +371,7 @@ fn a_partition_with_garbage_in_all_files_does_not_affect_others() {
                 .iter()
                 .for_each(|path| fs::write(path, noise(500)).unwrap());
         });
-        let mut client = Client::connect(broker.address()).unwrap();
+        let mut client = broker.client();
         client
             .metadata_when(|metadata| {
                 let led = metadata
@@ -403,12 +401,11 @@ fn a_log_dir_with_garbage_in_all_files_does_not_affect_the_other() {
     let dirs = format!("{},{}", one.display(), two.display());
     let start = || Start::on(&one).set("log.dirs", &dirs).start();
     let broker = start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("spread", 4, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("spread", 4, &[]);
     for partition in 0..4 {
-        let sent = batch("spread", 3, 50, BatchSpec::default());
-        assert_eq!(client.produce("spread", partition, sent).unwrap().error_code, 0);
+        let sent = plain_batch("spread", 3, 50);
+        client.append("spread", partition, sent);
     }
     assert!(broker.stop().0);
     for path in files(&two, "") {
@@ -421,7 +418,7 @@ fn a_log_dir_with_garbage_in_all_files_does_not_affect_the_other() {
             .for_each(|path| fs::write(path, noise(400)).unwrap());
     }
     let broker = start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let metadata = client.metadata_when(|metadata| {
         let led = metadata.topics[0]
             .partitions
@@ -488,7 +485,7 @@ fn a_flipped_bit_in_the_metadata_log_never_causes_wrong_metadata() {
             }
             match Start::on(&data).try_start() {
                 Ok(broker) => {
-                    let mut client = Client::connect(broker.address()).unwrap();
+                    let mut client = broker.client();
                     base.whole(&case, &mut client, &[]);
                     stops(&case, broker);
                 }

@@ -157,7 +157,7 @@ fn a_hanging_transaction_is_reported_with_the_command_that_aborts_it() {
         .set("transaction.partition.verification.enable", "false")
         .set("transaction.state.log.num.partitions", "1")
         .start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     open_transaction(&mut client);
     assert_healthy(broker.port);
     let unknown = BatchSpec {
@@ -206,8 +206,7 @@ fn checks_without_rights_are_reported_as_skipped_and_raise_no_alarm() {
 }
 
 fn open_transaction(client: &mut Client) {
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    client.create_ready_topic("t", 1, &[]);
     let mut producer = Producer::begin(client, "running");
     assert_eq!(producer.add(client, "t", 0), 0);
     assert_eq!(producer.send(client, 9, "t", 0).0, 0);

@@ -1,14 +1,14 @@
 //! Configuration changes at runtime: listeners and cordoned log dirs.
 
 use crate::support::client::{BROKER, Client};
-use crate::support::log::batch;
+use crate::support::log::plain_batch;
+use crate::support::roles::CLUSTER;
 use crate::support::waiting::{eventually, wait_for, wait_until};
-use crate::support::{Start, TestFolder, free_port};
+use crate::support::{Start, TestFolder, free_port, tool};
 use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
 use ottla_messages::describe_log_dirs_response::DescribeLogDirsResponse;
 use ottla_messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
 use ottla_messages::update_features_response::UpdateFeaturesResponse;
-use ottla_records::build::BatchSpec;
 use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
@@ -40,7 +40,7 @@ fn listeners_can_be_added_and_removed_without_a_restart() {
         .set("advertised.listeners", &first)
         .set("listener.security.protocol.map", PROTOCOLS)
         .start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let mut listen = |listeners: &str| client.set_config(BROKER, "1", "listeners", listeners).unwrap();
     assert_eq!(listen(&format!("{first},EXTRA://127.0.0.1:{extra}")), 0);
     let mut guest = connect_when_open(extra);
@@ -72,7 +72,7 @@ fn a_new_listener_is_advertised_after_the_next_restart() {
             .start()
     };
     let broker = start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let both = format!("{first},EXTRA://127.0.0.1:{extra}");
     assert_eq!(client.set_config(BROKER, "1", "listeners", &both).unwrap(), 0);
     drop(connect_when_open(extra));
@@ -93,15 +93,14 @@ fn a_cordoned_directory_takes_no_new_partitions() {
         .set("log.dirs", &format!("{},{}", one.display(), two.display()))
         .set("cordoned.log.dirs", &one.display().to_string())
         .start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let mut cordon = |dir: &str| client.set_config(BROKER, "1", "cordoned.log.dirs", dir).unwrap();
-    let mut writer = Client::connect(broker.address()).unwrap();
+    let mut writer = broker.client();
     let mut write = |topic: &str| {
-        assert_eq!(writer.create_topic(topic, 2, &[]).unwrap(), 0);
-        writer.await_leaders().unwrap();
+        writer.create_ready_topic(topic, 2, &[]);
         for partition in 0..2 {
-            let records = batch("a", 1, 1, BatchSpec::default());
-            assert_eq!(writer.produce(topic, partition, records).unwrap().error_code, 0);
+            let records = plain_batch("a", 1, 1);
+            writer.append(topic, partition, records);
         }
     };
     write("first");
@@ -123,23 +122,11 @@ fn format(folder: &TestFolder, release: &str) {
          listeners=PLAINTEXT://127.0.0.1:1,CONTROLLER://127.0.0.1:2\ncontroller.quorum.bootstrap.servers=127.0.0.1:2\nlog.dirs={}\n",
         folder.path().display()
     );
-    std::fs::write(&file, text).unwrap();
-    let file = file.display().to_string();
-    let id = "bW9ja2NsdXN0ZXJpZDEyMw";
-    let arguments = [
-        "storage",
-        "format",
-        "-t",
-        id,
-        "--standalone",
-        "--release-version",
-        release,
-        "-c",
+    tool::format(
         &file,
-    ];
-    let start = arguments.iter().fold(Start::bare(), |start, text| start.argument(text));
-    let output = start.run();
-    assert!(output.status.success(), "{output:?}");
+        &text,
+        &format!("-t {CLUSTER} --standalone --release-version {release}"),
+    );
 }
 
 #[test]
@@ -147,13 +134,13 @@ fn log_dirs_are_cordoned_only_once_the_metadata_version_supports_it() {
     let folder = TestFolder::make();
     format(&folder, "4.2");
     let broker = Start::on(folder.path()).set("cordoned.log.dirs", "*").start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let mut is_cordoned = || {
         let answer: DescribeLogDirsResponse = client.call(5, &DescribeLogDirsRequest::default()).unwrap();
         answer.results[0].is_cordoned
     };
     assert!(!is_cordoned());
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     assert_eq!(client.create_topic("before", 1, &[]).unwrap(), 0);
     let update = FeatureUpdateKey {
         feature: "metadata.version".into(),
@@ -185,14 +172,13 @@ fn moves_between_log_dirs_are_throttled() {
     let broker = Start::on(folder.path())
         .set("log.dirs", &format!("{},{}", one.display(), two.display()))
         .start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let rate = "replica.alter.log.dirs.io.max.bytes.per.second";
     assert_eq!(client.set_config(BROKER, "", rate, "1").unwrap(), 0);
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    client.create_ready_topic("t", 1, &[]);
     for _ in 0..10 {
-        let records = batch("a", 1, 1_000_000, BatchSpec::default());
-        assert_eq!(client.produce("t", 0, records).unwrap().error_code, 0);
+        let records = plain_batch("a", 1, 1_000_000);
+        client.append("t", 0, records);
     }
     let target = if one.join("t-0").exists() { &two } else { &one };
     assert_eq!(client.move_replica("t", 0, target).unwrap(), 0);

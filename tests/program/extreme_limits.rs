@@ -4,14 +4,13 @@
 //! stuck at a batch that is larger than their buffer. The limits are taken from the tables of configuration keys, so a
 //! new one is covered without a change here.
 
-use crate::support::cluster::{Cluster, led_by, reassign};
+use crate::support::cluster::{Cluster, reassign};
+use crate::support::tool;
 use crate::support::transactional::{Producer, coordinator};
 use crate::support::waiting::wait_until;
 use ottla_config::check::Check;
 use ottla_config::key::{Key, Support, ValueType};
 use ottla_config::keys::broker_keys;
-use std::io::Write;
-use std::process::{Command, Stdio};
 
 /// A key whose name contains one of these words is an upper limit, a time limit or the size of a buffer.
 const LIMIT_WORDS: [&str; 7] = [
@@ -89,9 +88,7 @@ fn largest_value(key: &Key) -> Option<i64> {
 /// Sends large records and large metadata through replication, compaction, coordinators, a restart and the tools.
 fn use_every_part(limits: &[(&str, &str)]) {
     let mut cluster = Cluster::start(&[limits, &QUICK].concat());
-    cluster.create_topic("t", &[1, 2]);
-    let mut client = cluster.client(1);
-    client.metadata_when(led_by(1)).unwrap();
+    let mut client = cluster.create_first_topic("t", &[1, 2]);
     // Each entry has seven characters and a comma.
     let throttled: Vec<_> = (10_000..)
         .take(MAX_CONFIG_LENGTH / 8)
@@ -110,8 +107,9 @@ fn use_every_part(limits: &[(&str, &str)]) {
     }
 
     let lines = ["a", "b", "c"].map(|letter| format!("key:{}\n", letter.repeat(LINE)));
-    let keyed = ["--property", "parse.key=true", "--property", "key.separator=:"];
-    run_tool(&cluster, "console-producer", &keyed, &lines.concat());
+    let port = cluster.broker(1).port;
+    let producer = "console-producer --topic t --property parse.key=true --property key.separator=:";
+    tool::feed(port, producer, &lines.concat());
     commit_a_transaction(&cluster);
 
     // Broker 3 must fetch the metadata and the records that it has missed.
@@ -133,10 +131,9 @@ fn use_every_part(limits: &[(&str, &str)]) {
     assert!(stored.unwrap() == Some(throttled), "the long config has changed");
 
     // Compaction removes the first record. The last one is in the active segment, so the second one stays.
-    let first = ["--partition", "0", "--offset", "earliest", "--max-messages", "1"];
-    wait_until(|| run_tool(&cluster, "console-consumer", &first, "").starts_with('b'));
-    let as_member = ["--group", "readers", "--from-beginning", "--max-messages", "2"];
-    let read = run_tool(&cluster, "console-consumer", &as_member, "");
+    let consume = |options| tool::ask(port, &format!("console-consumer --topic t {options}"));
+    wait_until(|| consume("--partition 0 --offset earliest --max-messages 1").starts_with('b'));
+    let read = consume("--group readers --from-beginning --max-messages 2");
     assert!(
         read == lines[1..].concat().replace("key:", ""),
         "{} bytes were read",
@@ -154,25 +151,4 @@ fn commit_a_transaction(cluster: &Cluster) {
     assert_eq!(error, 0);
     assert_eq!(producer.end(&mut coordinator, 3, true), 0);
     wait_until(|| leader.stable_offset("t", 0).unwrap() > offset);
-}
-
-/// Runs a console tool on the topic, and returns its output.
-fn run_tool(cluster: &Cluster, tool: &str, words: &[&str], input: &str) -> String {
-    let address = format!("127.0.0.1:{}", cluster.broker(1).port);
-    let mut child = Command::new(env!("CARGO_BIN_EXE_ottla"))
-        .args([tool, "--topic", "t", "--bootstrap-server", &address])
-        .args(words)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
-    let output = child.wait_with_output().unwrap();
-    assert!(
-        output.status.success(),
-        "{tool}: {}",
-        String::from_utf8_lossy(&output.stderr)
-    );
-    String::from_utf8(output.stdout).unwrap()
 }

@@ -1,30 +1,24 @@
 //! Acknowledged records and offsets must survive a leader crash, and nothing may be acknowledged with too few in-sync
 //! replicas.
 
-use crate::support::client::Client;
+use crate::support::client::{Client, delete_request};
 use crate::support::cluster::{Cluster, DIRS, LONG_TIMEOUTS, led_by, reassign};
-use crate::support::log::batch;
+use crate::support::groups::{join_request, try_commit};
+use crate::support::log::plain_batch;
 use crate::support::roles::CLUSTER;
 use crate::support::transactional::until_ready;
 use crate::support::waiting::{TIMEOUT, wait_for_value};
 use crate::support::{roles, tool};
-use ottla_messages::delete_records_request::DeleteRecordsRequest;
 use ottla_messages::delete_records_response::DeleteRecordsResponse;
 use ottla_messages::describe_groups_request::DescribeGroupsRequest;
 use ottla_messages::describe_groups_response::DescribeGroupsResponse;
-use ottla_messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use ottla_messages::join_group_response::JoinGroupResponse;
 use ottla_messages::metadata_response::MetadataResponse;
-use ottla_messages::offset_commit_request::OffsetCommitRequest;
-use ottla_messages::offset_commit_response::OffsetCommitResponse;
+use ottla_messages::offset_fetch_request as offsets;
 use ottla_messages::offset_fetch_request::OffsetFetchRequest;
 use ottla_messages::offset_fetch_response::OffsetFetchResponse;
-use ottla_messages::{
-    delete_records_request as delete, offset_commit_request as commit, offset_fetch_request as offsets,
-};
-use ottla_records::build::BatchSpec;
 use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -40,7 +34,7 @@ const SHORT_SESSION: [(&str, &str); 2] = [
 ];
 
 fn write(client: &mut Client, topic: &str, records: usize) -> (i16, i64) {
-    let answer = client.produce(topic, 0, batch("r", records, 100, BatchSpec::default()));
+    let answer = client.produce(topic, 0, plain_batch("r", records, 100));
     let answer = answer.unwrap();
     (answer.error_code, answer.base_offset)
 }
@@ -55,19 +49,7 @@ fn in_sync(count: usize) -> impl Fn(&MetadataResponse) -> bool {
 
 /// Returns the error code and the low watermark.
 fn delete_records(client: &mut Client, before: i64, timeout_ms: i32) -> (i16, i64) {
-    let partition = delete::DeleteRecordsPartition {
-        partition_index: 0,
-        offset: before,
-        ottla_accepted_loss: None,
-    };
-    let request = DeleteRecordsRequest {
-        topics: vec![delete::DeleteRecordsTopic {
-            name: "t".into(),
-            ottla_mirror_source: None,
-            partitions: vec![partition],
-        }],
-        timeout_ms,
-    };
+    let request = delete_request("t", 0, before, timeout_ms);
     let answer: DeleteRecordsResponse = client.call(2, &request).unwrap();
     let partition = &answer.topics[0].partitions[0];
     (partition.error_code, partition.low_watermark)
@@ -76,9 +58,7 @@ fn delete_records(client: &mut Client, before: i64, timeout_ms: i32) -> (i16, i6
 #[test]
 fn delete_records_answers_once_all_replicas_have_deleted_them() {
     let mut cluster = Cluster::start(&[]);
-    cluster.create_topic("t", &[1, 2]);
-    let mut client = cluster.client(1);
-    client.metadata_when(led_by(1)).unwrap();
+    let mut client = cluster.create_first_topic("t", &[1, 2]);
     assert_eq!(write(&mut client, "t", 20), (0, 0));
     cluster.broker(2).suspended(|| {
         assert_eq!(delete_records(&mut client, 15, 100), (TIMED_OUT, 0));
@@ -93,26 +73,14 @@ fn delete_records_answers_once_all_replicas_have_deleted_them() {
 #[test]
 fn the_tool_that_deletes_records_waits_for_the_next_leader() {
     let mut cluster = Cluster::start(&SHORT_SESSION);
-    cluster.create_topic("t", &[1, 2]);
-    let mut client = cluster.client(1);
-    client.metadata_when(led_by(1)).unwrap();
+    let mut client = cluster.create_first_topic("t", &[1, 2]);
     assert_eq!(write(&mut client, "t", 20), (0, 0));
     let wanted = cluster.home(1).join("offsets.json");
     let text = r#"{"partitions": [{"topic": "t", "partition": 0, "offset": 15}], "version": 1}"#;
     std::fs::write(&wanted, text).unwrap();
     cluster.take(1).kill();
-    let (host, port) = cluster.broker(2).address();
-    let output = Command::new(env!("CARGO_BIN_EXE_ottla"))
-        .args([
-            "delete-records",
-            "--bootstrap-server",
-            &format!("{host}:{port}"),
-            "--offset-json-file",
-        ])
-        .arg(&wanted)
-        .output()
-        .unwrap();
-    let said = String::from_utf8_lossy(&output.stdout);
+    let line = format!("delete-records --offset-json-file {}", wanted.display());
+    let said = tool::ask(cluster.broker(2).port, &line);
     assert!(said.contains("partition: t-0\tlow_watermark: 15"), "{said}");
 }
 
@@ -150,9 +118,7 @@ fn the_console_consumer_reads_the_records_that_replace_truncated_ones() {
 #[test]
 fn the_latest_offset_does_not_go_back_after_a_leader_change() {
     let mut cluster = Cluster::start(&SHORT_SESSION);
-    cluster.create_topic("t", &[1, 2, 3]);
-    let mut client = cluster.client(1);
-    client.metadata_when(led_by(1)).unwrap();
+    let mut client = cluster.create_first_topic("t", &[1, 2, 3]);
     assert_eq!(write(&mut client, "t", 20), (0, 0));
     // The new leader does not know yet that all replicas have the records, and the third replica cannot tell it.
     cluster.take(1).kill();
@@ -165,39 +131,9 @@ fn the_latest_offset_does_not_go_back_after_a_leader_change() {
     wait_for_value(|| client.offset_for("t", 0, LATEST).unwrap(), (0, 20));
 }
 
-fn commit(client: &mut Client, offset: i64) -> i16 {
-    let partition = commit::OffsetCommitRequestPartition {
-        committed_offset: offset,
-        ..Default::default()
-    };
-    let request = OffsetCommitRequest {
-        group_id: "g".into(),
-        generation_id_or_member_epoch: -1,
-        topics: vec![commit::OffsetCommitRequestTopic {
-            name: "t".into(),
-            partitions: vec![partition],
-            ..Default::default()
-        }],
-        ..Default::default()
-    };
-    let answer: OffsetCommitResponse = client.call(8, &request).unwrap();
-    answer.topics[0].partitions[0].error_code
-}
-
 /// Sends JoinGroup for another group.
 fn join(client: &mut Client) -> i16 {
-    let request = JoinGroupRequest {
-        group_id: "h".into(),
-        session_timeout_ms: 10_000,
-        rebalance_timeout_ms: 10_000,
-        protocol_type: "consumer".into(),
-        protocols: vec![JoinGroupRequestProtocol {
-            name: "range".into(),
-            metadata: vec![0; 10].into(),
-        }],
-        ..Default::default()
-    };
-    let answer: JoinGroupResponse = client.call(3, &request).unwrap();
+    let answer: JoinGroupResponse = client.call(3, &join_request("h", 10_000)).unwrap();
     answer.error_code
 }
 
@@ -228,20 +164,20 @@ fn below_min_insync_replicas_writes_are_refused_but_reads_work() {
         assert_eq!(set.unwrap(), 0);
     }
     client.metadata_when(in_sync(2)).unwrap();
-    wait_for_value(|| commit(&mut client, 7), 0);
+    wait_for_value(|| try_commit(&mut client, 7), 0);
     assert_eq!(write(&mut client, "t", 1), (0, 0));
     cluster.take(2).kill();
     client.metadata_when(in_sync(1)).unwrap();
     for _ in 0..10 {
         assert_eq!(write(&mut client, "t", 1), (NOT_ENOUGH_REPLICAS, -1));
-        assert_eq!(commit(&mut client, 8), COORDINATOR_NOT_AVAILABLE);
+        assert_eq!(try_commit(&mut client, 8), COORDINATOR_NOT_AVAILABLE);
         assert_eq!(join(&mut client), COORDINATOR_NOT_AVAILABLE);
         assert_eq!(committed(&mut client), (0, Some(7)));
     }
     cluster.start_broker(2);
     client.metadata_when(in_sync(2)).unwrap();
     assert_eq!(write(&mut client, "t", 1), (0, 1));
-    assert_eq!(commit(&mut client, 8), 0);
+    assert_eq!(try_commit(&mut client, 8), 0);
     assert_eq!(committed(&mut client), (0, Some(8)));
 }
 
@@ -254,7 +190,7 @@ fn a_rebalance_goes_on_if_its_coordinator_stays_the_leader_in_a_new_epoch() {
     assert_eq!(until_ready(|| (join(&mut client), ())).0, 0);
     reassign(&mut client, "__consumer_offsets", &[1, 2]);
     client.metadata_when(in_sync(2)).unwrap();
-    assert_eq!(until_ready(|| (commit(&mut client, 7), ())).0, 0);
+    assert_eq!(until_ready(|| (try_commit(&mut client, 7), ())).0, 0);
     let request = DescribeGroupsRequest {
         groups: vec!["h".into()],
         ..Default::default()

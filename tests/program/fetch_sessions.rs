@@ -2,14 +2,13 @@
 
 use crate::support::client::{Client, TOPIC, fetch_request};
 use crate::support::cluster::{Cluster, led_by};
-use crate::support::log::batch;
+use crate::support::log::plain_batch;
 use crate::support::waiting::wait_until;
 use crate::support::{Start, TestFolder, users};
 use ottla_messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
 use ottla_messages::delete_acls_response::DeleteAclsResponse;
 use ottla_messages::fetch_request::{FetchRequest, ForgottenTopic};
 use ottla_messages::fetch_response::{FetchResponse, PartitionData};
-use ottla_records::build::BatchSpec;
 use ottla_types::ErrorCode;
 
 /// A consumer of the topic `t`.
@@ -71,14 +70,13 @@ fn create(mut client: Client, partitions: i32) -> Client {
 }
 
 fn produce(client: &mut Client, partition: i32) {
-    let answer = client.produce("t", partition, batch("one", 1, 10, BatchSpec::default()));
-    assert_eq!(answer.unwrap().error_code, 0);
+    client.append("t", partition, plain_batch("one", 1, 10));
 }
 
 #[test]
 fn a_fetch_session_reads_and_reports_only_partitions_that_have_changed() {
     let watched = crate::monitoring::start();
-    let connect = || Client::connect(watched.broker.address()).unwrap();
+    let connect = || watched.broker.client();
     let mut producer = create(connect(), 20);
     (0..20).for_each(|partition| produce(&mut producer, partition));
     let mut consumer = Consumer::idle(connect(), 20, 1);
@@ -100,7 +98,7 @@ fn a_fetch_session_reads_and_reports_only_partitions_that_have_changed() {
 #[test]
 fn a_repeated_fetch_without_a_session_skips_idle_partitions_but_answers_like_a_first_one() {
     let watched = crate::monitoring::start();
-    let connect = || Client::connect(watched.broker.address()).unwrap();
+    let connect = || watched.broker.client();
     let (mut producer, mut consumer) = (create(connect(), 20), connect());
     (0..20).for_each(|partition| produce(&mut producer, partition));
     let reads = || watched.metrics()["kafka_server_brokertopicmetrics_totalfetchrequests_total{topic=\"t\"}"];
@@ -136,7 +134,7 @@ fn a_repeated_fetch_without_a_session_skips_idle_partitions_but_answers_like_a_f
 fn records_that_do_not_fit_into_a_response_come_with_a_later_one() {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
-    let connect = || Client::connect(broker.address()).unwrap();
+    let connect = || broker.client();
     let mut producer = create(connect(), 5);
     let mut consumer = Consumer::idle(connect(), 5, 0);
     consumer.next.max_bytes = 1;

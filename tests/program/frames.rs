@@ -2,7 +2,7 @@
 //! and its memory must stay below eight times the frame size plus 1 MiB.
 
 use crate::support::client::{Client, frame, produce_request};
-use crate::support::log::batch;
+use crate::support::log::plain_batch;
 use crate::support::random::Random;
 use crate::support::{Broker, Start, TestFolder};
 use bytes::Bytes;
@@ -13,7 +13,7 @@ use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use ottla_messages::request_header::RequestHeader;
 use ottla_messages::writer::Writer;
 use ottla_records::compress::Compression;
-use ottla_records::{BatchHeader, BatchSpec, Codec, compress};
+use ottla_records::{BatchHeader, Codec, compress};
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 
@@ -38,15 +38,9 @@ impl World {
             // Ten thousand clients may connect at the same time.
             .set("socket.listen.backlog.size", "4096")
             .start();
-        let mut bystander = Client::connect(broker.address()).unwrap();
+        let mut bystander = broker.client();
         assert_eq!(bystander.create_topic("ordinary", 1, &[]).unwrap(), 0);
-        assert_eq!(
-            bystander
-                .create_topic("repacked", 1, &[("compression.type", "lz4")])
-                .unwrap(),
-            0
-        );
-        bystander.await_leaders().unwrap();
+        bystander.create_ready_topic("repacked", 1, &[("compression.type", "lz4")]);
         let before = broker.memory().map_or(0, |memory| memory.peak);
         let mut world = World {
             broker,
@@ -61,7 +55,7 @@ impl World {
 
     /// Checks that the normal client can still write and read.
     fn unmoved(&mut self, case: &str) {
-        let sent = batch("ordinary", 1, 50, BatchSpec::default());
+        let sent = plain_batch("ordinary", 1, 50);
         let answer = self.bystander.produce("ordinary", 0, sent).expect(case);
         assert_eq!((answer.error_code, answer.base_offset), (0, self.written), "{case}");
         let read = self.bystander.fetch("ordinary", 0, self.written).expect(case);
@@ -71,7 +65,7 @@ impl World {
     }
 
     fn connect(&self) -> TcpStream {
-        Client::connect(self.broker.address()).unwrap().stream
+        self.broker.client().stream
     }
 
     /// Sends only these bytes, waits until the broker disconnects, and returns the response.
@@ -272,16 +266,8 @@ fn random_and_damaged_requests_do_not_disturb_other_clients() {
     let samples = [
         frame(&MetadataRequest::default(), 12, 1),
         frame(&ApiVersionsRequest::default(), 3, 1),
-        frame(
-            &produce_request(1, "repacked", 0, batch("x", 3, 20, BatchSpec::default())),
-            9,
-            1,
-        ),
-        frame(
-            &produce_request(1, "repacked", 0, batch("x", 3, 20, BatchSpec::default())),
-            3,
-            1,
-        ),
+        frame(&produce_request(1, "repacked", 0, plain_batch("x", 3, 20)), 9, 1),
+        frame(&produce_request(1, "repacked", 0, plain_batch("x", 3, 20)), 3, 1),
     ];
     for round in 0..3000 {
         let mut bytes = samples[round % samples.len()][4..].to_vec();
@@ -322,12 +308,12 @@ fn batches_with_wrong_header_fields_are_refused() {
     let mut world = World::new();
     for (case, lie) in lies {
         for topic in ["ordinary", "repacked"] {
-            let honest = batch("x", 3, 20, BatchSpec::default());
+            let honest = plain_batch("x", 3, 20);
             let mut header = BatchHeader::parse(&honest).unwrap();
             lie(&mut header);
             header.crc = crc32c::crc32c_append(header.crc_of_fields(), &honest[61..]);
             let records = [&header.to_bytes()[..], &honest[61..]].concat();
-            let mut client = Client::connect(world.broker.address()).unwrap();
+            let mut client = world.broker.client();
             let refused = client.produce(topic, 0, Bytes::from(records));
             assert!(
                 refused.map_or(true, |answer| answer.error_code != 0),
@@ -348,14 +334,14 @@ fn batches_that_decompress_to_a_huge_size_are_refused_and_take_little_memory() {
     let mut largest = 0;
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
         let body = compress::compress(Compression::of(codec), &zeros).unwrap();
-        let mut header = BatchHeader::parse(&batch("x", 1, 20, BatchSpec::default())).unwrap();
+        let mut header = BatchHeader::parse(&plain_batch("x", 1, 20)).unwrap();
         header.set_codec(codec);
         header.length = 49 + body.len() as i32;
         header.crc = crc32c::crc32c_append(header.crc_of_fields(), &body);
         let records = Bytes::from([&header.to_bytes()[..], &body].concat());
         largest = largest.max(records.len());
         for topic in ["ordinary", "repacked"] {
-            let mut client = Client::connect(world.broker.address()).unwrap();
+            let mut client = world.broker.client();
             let refused = client.produce(topic, 0, records.clone());
             assert!(
                 refused.map_or(true, |answer| answer.error_code != 0),

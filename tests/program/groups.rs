@@ -1,6 +1,7 @@
 //! Consumer groups survive `kill -9` of their coordinator: after the restart it continues where it was.
 
 use crate::support::client::{Client, frame};
+use crate::support::groups::{commit_request, join_request};
 use crate::support::waiting::wait_for;
 use crate::support::{Broker, Start, TestFolder};
 use ottla_messages::consumer_group_heartbeat_request as beat;
@@ -12,9 +13,7 @@ use ottla_messages::heartbeat_request::HeartbeatRequest;
 use ottla_messages::heartbeat_response::HeartbeatResponse;
 use ottla_messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use ottla_messages::join_group_response::JoinGroupResponse;
-use ottla_messages::offset_commit_request::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
+use ottla_messages::offset_commit_request::OffsetCommitRequest;
 use ottla_messages::offset_commit_response::OffsetCommitResponse;
 use ottla_messages::offset_fetch_request::OffsetFetchRequest;
 use ottla_messages::offset_fetch_response::OffsetFetchResponse;
@@ -33,7 +32,7 @@ fn start(folder: &TestFolder) -> (Broker, Client) {
     let broker = Start::on(folder.path())
         .set("group.initial.rebalance.delay.ms", "0")
         .start();
-    let client = Client::connect(broker.address()).unwrap();
+    let client = broker.client();
     (broker, client)
 }
 
@@ -53,17 +52,7 @@ fn once_there<A: Debug>(ask: impl FnMut() -> A, error: impl Fn(&A) -> i16) -> A 
 
 /// Joins the group. Returns the member id and the generation.
 fn join(client: &mut Client) -> (String, i32) {
-    let mut request = JoinGroupRequest {
-        group_id: GROUP.into(),
-        session_timeout_ms: 60_000,
-        rebalance_timeout_ms: 60_000,
-        protocol_type: "consumer".into(),
-        protocols: vec![JoinGroupRequestProtocol {
-            name: "range".into(),
-            metadata: vec![0; 10].into(),
-        }],
-        ..JoinGroupRequest::default()
-    };
+    let mut request = join_request(GROUP, 60_000);
     loop {
         let answer = || client.call::<_, JoinGroupResponse>(9, &request).unwrap();
         let answer = once_there(answer, |answer| answer.error_code);
@@ -97,19 +86,9 @@ fn sync(client: &mut Client, member: &str, generation_id: i32) {
 
 fn commit(client: &mut Client, member: &str, epoch: i32, offset: i64) -> i16 {
     let request = OffsetCommitRequest {
-        group_id: GROUP.into(),
         generation_id_or_member_epoch: epoch,
         member_id: member.into(),
-        topics: vec![OffsetCommitRequestTopic {
-            name: TOPIC.into(),
-            partitions: vec![OffsetCommitRequestPartition {
-                partition_index: 1,
-                committed_offset: offset,
-                ..OffsetCommitRequestPartition::default()
-            }],
-            ..OffsetCommitRequestTopic::default()
-        }],
-        ..OffsetCommitRequest::default()
+        ..commit_request(1, offset)
     };
     let answer: OffsetCommitResponse = client.call(9, &request).unwrap();
     answer.topics[0].partitions[0].error_code
@@ -211,18 +190,14 @@ fn groups_become_empty_after_ten_thousand_members_disconnect_while_joining() {
         // If the accept queue is full, the kernel retries after a second, which would slow the test down.
         .set("socket.listen.backlog.size", "1000")
         .start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     assert_eq!(client.create_topic(TOPIC, PARTITIONS, &[]).unwrap(), 0);
     assert_eq!(client.create_topic("__consumer_offsets", 2, &[]).unwrap(), 0);
     once_there(|| commit(&mut client, "", -1, 0), |error| *error);
     for wave in 0..WAVES {
         let request = JoinGroupRequest {
-            group_id: format!("doomed-{wave}").into(),
-            session_timeout_ms: 500,
-            rebalance_timeout_ms: 500,
-            protocol_type: "consumer".into(),
             protocols: vec![JoinGroupRequestProtocol::default()],
-            ..JoinGroupRequest::default()
+            ..join_request(&format!("doomed-{wave}"), 500)
         };
         let join = frame(&request, 3, 1);
         let connect = |_| TcpStream::connect(broker.address()).unwrap();

@@ -4,10 +4,9 @@ use crate::doctor::{PATIENT, assert_healthy, await_report, doctor};
 use crate::page::{Browser, open};
 use crate::support::client::Client;
 use crate::support::cluster::{Cluster, LONG_TIMEOUTS};
-use crate::support::log::batch;
+use crate::support::log::plain_batch;
 use crate::support::waiting::wait_for;
 use crate::support::{Start, TestFolder, tool};
-use ottla_records::BatchSpec;
 use ottla_text::json::Json;
 use ottla_types::ErrorCode;
 use std::fs::{self, File};
@@ -133,10 +132,9 @@ fn damage_of_an_only_replica_is_shown_until_its_records_are_deleted() {
     let folder = TestFolder::make();
     let expected = "ERROR    damaged records (1): t-0 on broker 1 (damaged at 0-0)";
     let (broker, browser) = open(Start::on(folder.path()));
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let small = [("internal.segment.bytes", "700")];
-    assert_eq!(client.create_topic("t", 1, &small).unwrap(), 0);
-    client.await_leaders().unwrap();
+    client.create_ready_topic("t", 1, &small);
     fill(&mut client, "t");
     overwrite(folder.path(), IN_LENGTH);
     let fetched = client.fetch("t", 0, 0).unwrap();
@@ -153,7 +151,7 @@ fn damage_of_an_only_replica_is_shown_until_its_records_are_deleted() {
     fs::write(last, bytes).unwrap();
     let broker = Start::on(folder.path()).start();
     await_report(broker.port, PATIENT, &["damaged records (1)", "damaged at 2-2"]);
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     client.await_leaders().unwrap();
     assert_eq!(client.delete_records("t", 0, 3).unwrap(), Ok(3));
     assert_healthy(broker.port);
@@ -162,8 +160,8 @@ fn damage_of_an_only_replica_is_shown_until_its_records_are_deleted() {
 /// Appends four batches of one record.
 fn fill(client: &mut Client, topic: &str) {
     for _ in 0..4 {
-        let records = batch(topic, 1, 200, BatchSpec::default());
-        assert_eq!(client.produce(topic, 0, records).unwrap().error_code, 0);
+        let records = plain_batch(topic, 1, 200);
+        client.append(topic, 0, records);
     }
 }
 

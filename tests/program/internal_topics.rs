@@ -1,6 +1,5 @@
 //! Settings of internal topics that were made for a larger cluster.
 
-use crate::support::client::Client;
 use crate::support::{Start, TestFolder};
 use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
 use ottla_messages::find_coordinator_response::FindCoordinatorResponse;
@@ -25,7 +24,7 @@ fn a_topic_that_needs_more_brokers_is_logged_once_with_the_remedy() {
         .iter()
         .fold(start, |start, (.., key)| start.set(key, "3"))
         .start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     for (key_type, ..) in TOPICS.repeat(5) {
         let request = FindCoordinatorRequest {
             key_type,

@@ -73,7 +73,7 @@ fn without_a_controller_a_broker_serves_metadata_and_returns_retriable_errors() 
     let controller = roles::controller(folder.path()).start();
     let broker = roles::broker(Start::on(&folder.join("data")), 1, controller.port).start();
     controller.kill();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let anybody = InitProducerIdRequest {
         transactional_id: None,
         producer_epoch: -1,
@@ -117,7 +117,7 @@ fn controlled_shutdown_can_be_disabled() {
         broker.set("controlled.shutdown.enable", hands_over).start()
     };
     let observer = start(1, "true");
-    let mut client = Client::connect(observer.address()).unwrap();
+    let mut client = observer.client();
     let silent = start(2, "false");
     until_serving(&mut client, 2);
     assert!(silent.stop().0);
@@ -146,7 +146,7 @@ fn a_combined_node_tells_the_other_brokers_that_it_shuts_down() {
         );
     let both = both.start();
     let broker = roles::broker(Start::on(&folder.join("data")), 1, controller).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     until_serving(&mut client, 2);
     assert!(both.stop().0);
     until_serving(&mut client, 1);

@@ -3,7 +3,7 @@
 
 use crate::support::client::Client;
 use crate::support::waiting::wait_for;
-use crate::support::{Broker, Start, TestFolder};
+use crate::support::{Broker, Start, TestFolder, roles, tool};
 use ottla_messages::api_versions_request::ApiVersionsRequest;
 use ottla_messages::api_versions_response::ApiVersionsResponse;
 use ottla_messages::controller_registration_request::{ControllerRegistrationRequest, Listener};
@@ -112,18 +112,14 @@ fn formatted(quorum: &str, options: &str) -> TestFolder {
          listeners=CONTROLLER://127.0.0.1:0\n{quorum}\nlog.dirs={}\n",
         folder.join("data").display()
     );
-    fs::write(&file, text).unwrap();
-    let command = format!("storage format -t bW9ja2NsdXN0ZXJpZDEyMw {options} -c");
-    let start = command.split(' ').fold(Start::bare(), Start::argument);
-    let output = start.argument(&file.display().to_string()).run();
-    assert!(output.status.success(), "{output:?}");
+    tool::format(&file, &text, &format!("-t {} {options}", roles::CLUSTER));
     folder
 }
 
 fn started(folder: &TestFolder) -> (Broker, Client) {
     let file = folder.join("server.properties").display().to_string();
     let node = Start::bare().argument(&file).start();
-    let client = Client::connect(node.address()).unwrap();
+    let client = node.client();
     (node, client)
 }
 

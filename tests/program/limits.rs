@@ -1,12 +1,11 @@
 //! Combinations of limits: the largest value that one setting allows must work in all other parts of the broker.
 
-use crate::support::client::{Client, TOPIC, fetch_request, frame, produce_request};
+use crate::support::client::{Client, TOPIC, create_request, fetch_request, frame, new_topic, produce_request};
 use crate::support::cluster::{Cluster, led_by, reassign};
 use crate::support::log::FIRST_TIMESTAMP;
 use crate::support::waiting::{wait_for, wait_until};
 use crate::support::{Start, TestFolder};
 use bytes::Bytes;
-use ottla_messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_messages::describe_configs_response::DescribeConfigsResponse;
@@ -58,9 +57,7 @@ fn produce(client: &mut Client, topic: &str, records: Bytes) -> i16 {
 #[test]
 fn the_largest_possible_batch_can_be_replicated_and_fetched() {
     let cluster = Cluster::start(&[("message.max.bytes", "2147483647")]);
-    cluster.create_topic("t", &[1, 2]);
-    let mut client = cluster.client(1);
-    client.metadata_when(led_by(1)).unwrap();
+    let mut client = cluster.create_first_topic("t", &[1, 2]);
     let largest = largest_record();
     assert_eq!(produce(&mut client, "t", largest.clone()), 0);
     // Later records must be replicated, too.
@@ -84,7 +81,7 @@ fn the_largest_batch_of_a_topic_is_compacted() {
         .set("log.cleaner.backoff.ms", "100")
         .set("log.cleaner.io.buffer.size", "1024")
         .start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let around = record(b"k", MAX_BYTES).len() - MAX_BYTES;
     for (limit, name) in [("max.message.bytes", "by-message"), ("segment.bytes", "by-segment")] {
         let size = MAX_BYTES.to_string();
@@ -98,8 +95,7 @@ fn the_largest_batch_of_a_topic_is_compacted() {
             ("segment.bytes", size.as_str()),
             ("max.message.bytes", max),
         ];
-        assert_eq!(client.create_topic(name, 1, &configs).unwrap(), 0);
-        client.await_leaders().unwrap();
+        client.create_ready_topic(name, 1, &configs);
         assert_ne!(
             produce(&mut client, name, record(b"k", MAX_BYTES - around + 1)),
             0,
@@ -123,8 +119,7 @@ fn the_largest_batch_of_a_topic_is_compacted() {
         wait_until(|| first(&mut client) != 0);
     }
     let default = 1_048_588;
-    assert_eq!(client.create_topic("usual", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    client.create_ready_topic("usual", 1, &[]);
     let around = record(b"k", default - 100).len() - (default - 100);
     assert_eq!(produce(&mut client, "usual", record(b"k", default - around)), 0);
     assert_eq!(
@@ -139,19 +134,10 @@ fn the_configs_of_very_many_topics_can_be_described() {
     const TOPICS: usize = 16_000;
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let names = Vec::from_iter((0..TOPICS).map(|number| format!("t{number}")));
     for some in names.chunks(TOPICS / 8) {
-        let topic = |name: &String| CreatableTopic {
-            name: name.into(),
-            num_partitions: 1,
-            replication_factor: 1,
-            ..CreatableTopic::default()
-        };
-        let request = CreateTopicsRequest {
-            topics: some.iter().map(topic).collect(),
-            ..CreateTopicsRequest::default()
-        };
+        let request = create_request(some.iter().map(|name| new_topic(name, 1, 1)));
         let created: CreateTopicsResponse = client.call(4, &request).unwrap();
         assert!(created.topics.iter().all(|topic| topic.error_code == 0));
     }
@@ -185,14 +171,12 @@ fn topics_with_very_long_names_can_be_created_and_deleted() {
             .set("log.segment.delete.delay.ms", "100")
     };
     let broker = start().start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let [longest, name] = [MAX_LENGTH, MAX_MOVED_LENGTH].map(|length| "n".repeat(length));
     for name in [&longest, &name] {
-        assert_eq!(client.create_topic(name, 12, &[]).unwrap(), 0);
-        client.await_leaders().unwrap();
+        client.create_ready_topic(name, 12, &[]);
         for partition in 0..12 {
-            let answer = client.produce(name, partition, record(b"k", 10)).unwrap();
-            assert_eq!(answer.error_code, 0);
+            client.append(name, partition, record(b"k", 10));
         }
     }
     let refused = dirs
@@ -209,7 +193,7 @@ fn topics_with_very_long_names_can_be_created_and_deleted() {
     let (clean, said) = broker.stop();
     assert!(clean, "{said}");
     let broker = start().start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     for name in [&longest, &name] {
         assert_eq!(client.fetch(name, 11, 0).unwrap().high_watermark, 1);
         assert_eq!(client.delete_topic(name).unwrap(), 0);
@@ -234,13 +218,12 @@ fn offsets_with_the_longest_group_id_and_metadata_are_all_committed_or_refused()
             .set("offsets.topic.replication.factor", "1")
     };
     let broker = start().start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let group = "g".repeat(MAX_LENGTH);
     let topic = "t".repeat(249);
     let note = "m".repeat(MAX_LENGTH);
     assert_eq!(client.create_topic("__consumer_offsets", 1, &[]).unwrap(), 0);
-    assert_eq!(client.create_topic(&topic, 100, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    client.create_ready_topic(&topic, 100, &[]);
     // Together the metadata is three times as large as the default maximum batch of `__consumer_offsets`.
     let partition = |partition| commit::OffsetCommitRequestPartition {
         partition_index: partition,
@@ -269,7 +252,7 @@ fn offsets_with_the_longest_group_id_and_metadata_are_all_committed_or_refused()
     assert!(errors.iter().all(|error| *error == errors[0]), "{errors:?}");
     broker.stop();
     let broker = start().start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let request = OffsetFetchRequest {
         group_id: group.as_str().into(),
         topics: Some(vec![committed::OffsetFetchRequestTopic {
@@ -304,7 +287,7 @@ fn a_response_to_many_invalid_batches_stays_small() {
     const BATCHES: usize = 100;
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
     let mut batch = BatchBuilder::new(BatchSpec::default());
     (0..1_000).for_each(|_| batch.push(i64::MAX, None, None, &[]));
@@ -325,7 +308,7 @@ fn a_response_to_many_invalid_batches_stays_small() {
 fn large_fetches_that_wait_leave_time_for_other_large_requests() {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
-    let connect = || Client::connect(broker.address()).unwrap();
+    let connect = || broker.client();
     let mut producer = connect();
     let mut other = connect();
     let mut waiting = [connect(), connect()];
@@ -359,7 +342,7 @@ fn large_fetches_that_wait_leave_time_for_other_large_requests() {
 fn a_fetch_does_not_wait_for_its_minimum_size_in_a_closed_segment() {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     assert_eq!(client.create_topic("t", 1, &[("segment.bytes", "1048576")]).unwrap(), 0);
     for _ in 0..2 {
         assert_eq!(produce(&mut client, "t", record(b"", 600_000)), 0);

@@ -1,18 +1,16 @@
 //! Tests `ottla cluster` through its standard input and output, as a person or a script uses it.
 
-use crate::support::TestFolder;
-use crate::support::client::Client;
-use crate::support::log::{batch, read_all};
+use crate::support::client::{Client, create_request, new_topic};
+use crate::support::log::{plain_batch, read_all};
 use crate::support::waiting::{Deadline, TIMEOUT, wait_for, wait_for_value};
-use ottla_messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use crate::support::{TestFolder, tool};
 use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_messages::metadata_response::MetadataResponsePartition;
-use ottla_records::build::BatchSpec;
 use ottla_types::ErrorCode;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 
 struct Running {
     process: Child,
@@ -30,17 +28,7 @@ impl Running {
 
     fn with_controllers(count: &str) -> Running {
         let folder = TestFolder::make();
-        let mut process = Command::new(env!("CARGO_BIN_EXE_ottla"))
-            .args([
-                "cluster",
-                "--brokers",
-                "3",
-                "--controllers",
-                count,
-                "--port",
-                "0",
-                "--dir",
-            ])
+        let mut process = tool::command(&format!("cluster --brokers 3 --controllers {count} --port 0 --dir"))
             .arg(folder.join("cluster"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -108,16 +96,7 @@ impl Drop for Running {
 
 /// Creates a topic with the default settings and returns its leader.
 fn create(client: &mut Client, topic: &str) -> i32 {
-    let request = CreateTopicsRequest {
-        topics: vec![CreatableTopic {
-            name: topic.into(),
-            num_partitions: -1,
-            replication_factor: -1,
-            ..Default::default()
-        }],
-        timeout_ms: 60_000,
-        ..Default::default()
-    };
+    let request = create_request([new_topic(topic, -1, -1)]);
     let answer: CreateTopicsResponse = client.call(6, &request).unwrap();
     assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
     let partition = partition_when(client, |partition| partition.isr_nodes.len() == 3);
@@ -139,7 +118,7 @@ fn partition_when(
 /// Writes a record to all in-sync replicas.
 #[track_caller]
 fn write(client: &mut Client, name: &str) {
-    let records = batch(name, 1, 10, BatchSpec::default());
+    let records = plain_batch(name, 1, 10);
     // The new leader may learn of its role later than the client.
     wait_for_value(|| client.produce("t", 0, records.clone()).unwrap().error_code, 0);
 }

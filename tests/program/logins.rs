@@ -51,11 +51,11 @@ fn scram_does_not_reveal_which_users_exist() {
     // Returns the server's challenge and final message for a user, without the random parts.
     let log_in = |user: &str| {
         let mut client = users::name_mechanism(broker.address(), "SCRAM-SHA-256");
-        let asked = client.print_line(&format!("n,,n={user},r=nonce"));
+        let asked = client.authenticate(&format!("n,,n={user},r=nonce"));
         let text = String::from_utf8(asked.auth_bytes.to_vec()).unwrap();
         let (nonce, rest) = text.split_once(',').unwrap_or_default();
         let proof = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=";
-        let told = client.print_line(&format!("c=biws,{nonce},p={proof}"));
+        let told = client.authenticate(&format!("c=biws,{nonce},p={proof}"));
         let (salt, iterations) = rest.split_once(',').unwrap_or_default();
         let salt = salt.to_owned();
         (
@@ -84,7 +84,7 @@ fn unknown_scram_users_get_the_same_iteration_counts_as_existing_users() {
     assert!(altered.results.iter().all(|result| result.error_code == 0));
     let iterations = |user: &str| {
         let mut client = users::name_mechanism(broker.address(), "SCRAM-SHA-256");
-        let asked = client.print_line(&format!("n,,n={user},r=nonce")).auth_bytes;
+        let asked = client.authenticate(&format!("n,,n={user},r=nonce")).auth_bytes;
         String::from_utf8(asked.to_vec())
             .unwrap()
             .rsplit_once("i=")
@@ -109,7 +109,7 @@ fn one_client_with_an_old_password_does_not_slow_down_others_at_its_address() {
         for _ in 0..20 {
             scope.spawn(|| {
                 while !has_ended.load(Ordering::Relaxed) {
-                    let answer = users::name_mechanism(broker.address(), "PLAIN").print_line("\0alice\0old");
+                    let answer = users::name_mechanism(broker.address(), "PLAIN").authenticate("\0alice\0old");
                     assert_eq!(answer.error_code, 58);
                 }
             });
@@ -140,7 +140,7 @@ fn list_topics(tool: Start, broker: &Broker, config: &Path) -> Output {
         "--command-config",
         &config,
     ];
-    words.iter().fold(tool, |tool, word| tool.argument(word)).run()
+    tool.arguments(&words).run()
 }
 
 #[test]
@@ -219,11 +219,8 @@ fn connections_max_reauth_ms_can_be_set_per_mechanism_per_listener_or_globally()
         let folder = TestFolder::make();
         let keys = &[common, of_listener, of_mechanism][..count];
         let start = users::broker(folder.path());
-        let broker = keys
-            .iter()
-            .fold(start, |start, (key, value)| start.set(key, value))
-            .start();
-        let answer = users::name_mechanism(broker.address(), "PLAIN").print_line("\0alice\0alice-secret");
+        let broker = start.set_all(keys).start();
+        let answer = users::name_mechanism(broker.address(), "PLAIN").authenticate("\0alice\0alice-secret");
         assert_eq!(answer.session_lifetime_ms, expected, "{keys:?}");
     }
 }
@@ -235,14 +232,10 @@ fn failed_reauthentication_returns_a_reason() {
     let broker = start.start();
     let again = |mechanism: &str, first: &str, token: &str| {
         let mut client = users::name_mechanism(broker.address(), mechanism);
-        assert_eq!(client.print_line(first).error_code, 0);
+        assert_eq!(client.authenticate(first).error_code, 0);
         // The second login follows at once, because a session shorter than a second could not be renewed.
-        let named = SaslHandshakeRequest {
-            mechanism: mechanism.into(),
-        };
-        let named: SaslHandshakeResponse = client.call(1, &named).unwrap();
-        assert_eq!(named.error_code, 0);
-        let answer = client.print_line(token);
+        client.handshake(mechanism);
+        let answer = client.authenticate(token);
         (answer.error_code, answer.error_message.unwrap_or_default().to_string())
     };
     let alice = "\0alice\0alice-secret";
@@ -286,7 +279,7 @@ fn a_client_that_does_not_authenticate_again_in_time_is_disconnected() {
 fn api_versions_may_be_repeated_after_an_invalid_client_name() {
     let folder = TestFolder::make();
     let broker = users::broker(folder.path()).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let mut ask = |name: &str| {
         let request = ApiVersionsRequest {
             client_software_name: name.into(),
@@ -333,12 +326,12 @@ fn repeated_failed_logins_with_the_same_reason_are_logged_once() {
     let folder = TestFolder::make();
     let broker = users::broker(folder.path()).start();
     for _ in 0..3 {
-        let answer = users::name_mechanism(broker.address(), "PLAIN").print_line("\0alice\0guessed");
+        let answer = users::name_mechanism(broker.address(), "PLAIN").authenticate("\0alice\0guessed");
         assert_eq!(answer.error_code, 58);
         // The first reason must not be logged again just because another one came in between.
         assert_eq!(
             users::name_mechanism(broker.address(), "PLAIN")
-                .print_line("noise")
+                .authenticate("noise")
                 .error_code,
             58
         );

@@ -1,6 +1,5 @@
 //! Tests our own consumer as a group member, with the classic and the new protocol.
 
-use crate::support::client::Client;
 use crate::support::waiting::{Deadline, TIMEOUT};
 use crate::support::{Start, TestFolder};
 use ottla_client::client::consumer::settings::ConsumerSettings;
@@ -76,7 +75,7 @@ async fn group_members_share_partitions_and_take_over_those_of_a_member_that_lea
     let (host, port) = broker.address();
     let address = format!("{host}:{port}");
     for protocol in ["classic", "consumer"] {
-        let mut client = Client::connect(broker.address()).unwrap();
+        let mut client = broker.client();
         assert_eq!(client.create_topic(protocol, ALL.len() as i32, &[]).unwrap(), 0);
         let mut readers = vec![Reader::join(&address, protocol)];
         is_shared_out(&mut readers).await;

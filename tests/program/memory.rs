@@ -1,6 +1,5 @@
 //! Tests `ottla --memory`: a broker that keeps its data only in memory and loses it when it stops.
 
-use crate::support::client::Client;
 use crate::support::waiting::Deadline;
 use crate::support::{Broker, Start};
 use std::path::{Path, PathBuf};
@@ -55,9 +54,8 @@ fn a_new_in_memory_broker_deletes_the_data_of_a_killed_one() {
 fn a_deleted_topic_gives_its_memory_back_at_once() {
     let broker = start();
     let place = folder(&broker);
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &[]);
     assert_eq!(client.delete_topic("t").unwrap(), 0);
     let is_left = || {
         let mut entries = std::fs::read_dir(&place).unwrap().flatten();

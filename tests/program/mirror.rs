@@ -2,7 +2,7 @@
 
 use crate::support::client::Client;
 use crate::support::cluster::Cluster;
-use crate::support::log::{FIRST_TIMESTAMP, batch, read_all, read_committed, records_of};
+use crate::support::log::{FIRST_TIMESTAMP, plain_batch, read_all, read_committed, records_of};
 use crate::support::transactional::Producer;
 use crate::support::users::AUTHORIZER;
 use crate::support::waiting::{eventually, wait_for, wait_for_value, wait_until};
@@ -45,9 +45,7 @@ fn a_mirror_follows_topics_partitions_configs_and_log_starts() {
     );
     old.create("expired", &[]);
     for topic in ["t", "t", "t", "expired"] {
-        old.client
-            .produce(topic, 0, batch("k", 2, 10, BatchSpec::default()))
-            .unwrap();
+        old.client.produce(topic, 0, plain_batch("k", 2, 10)).unwrap();
     }
     old.delete_before("t", 3);
     old.delete_before("expired", 2);
@@ -222,7 +220,7 @@ fn a_first_copy_that_retention_overtakes_begins_later_even_after_a_restart() {
     // The copy gets the beginning of this transaction, and never its end.
     let mut producer = Producer::begin(&mut old.client, "p");
     assert_eq!(producer.send(&mut old.client, 12, "t", 0), (0, 0));
-    let large = || batch("k", 1, 100_000, BatchSpec::default());
+    let large = || plain_batch("k", 1, 100_000);
     (0..3).for_each(|_| drop(old.client.produce("t", 0, large()).unwrap()));
     assert_eq!(producer.end(&mut old.client, 5, true), 0);
     wait_for_value(|| old.client.stable_offset("t", 0).unwrap(), 5);
@@ -275,13 +273,7 @@ fn a_partition_that_was_empty_has_caught_up_and_must_miss_nothing() {
         (1, "missed too"),
         (1, "last"),
     ] {
-        assert_eq!(
-            old.client
-                .produce("t", partition, record(key, Some("v")))
-                .unwrap()
-                .error_code,
-            0
-        );
+        old.client.append("t", partition, record(key, Some("v")));
     }
     old.delete_before("t", 1);
     old.client.delete_records("t", 1, 2).unwrap().unwrap();
@@ -545,7 +537,7 @@ fn old_gaps_are_passed_unless_a_tombstone_was_missed() {
 
     for (topic, value) in [("replaced", Some("new")), ("deleted", None)] {
         old.write(topic, "gap");
-        assert_eq!(old.client.produce(topic, 0, record("a", value)).unwrap().error_code, 0);
+        old.client.append(topic, 0, record("a", value));
         eventually(|| {
             old.write(topic, "gap");
             let offsets = offsets(&mut old.client, topic)?;
@@ -680,9 +672,7 @@ fn the_rate_limit_holds_a_copy_back() {
     let (mut old, mut new) = (Node::start(&[]), Node::start(&[]));
     old.create("t", &[FOREVER]);
     for _ in 0..20 {
-        old.client
-            .produce("t", 0, batch("k", 1, 100_000, BatchSpec::default()))
-            .unwrap();
+        old.client.produce("t", 0, plain_batch("k", 1, 100_000)).unwrap();
     }
     // The second batch is due after more than a day.
     let mirror = Mirror::start(&old, new.broker.port, "--max-rate 1");
@@ -706,11 +696,8 @@ impl Node {
 
     fn start_in(folder: TestFolder, settings: &[(&str, &str)]) -> Node {
         let start = Start::on(&folder.join("data"));
-        let broker = settings
-            .iter()
-            .fold(start, |start, (key, value)| start.set(key, value))
-            .start();
-        let mut client = Client::connect(broker.address()).unwrap();
+        let broker = start.set_all(settings).start();
+        let mut client = broker.client();
         client.await_leaders().unwrap();
         Node { client, broker, folder }
     }
@@ -722,18 +709,11 @@ impl Node {
     }
 
     fn create(&mut self, topic: &str, configs: &[(&str, &str)]) {
-        assert_eq!(self.client.create_topic(topic, 1, configs).unwrap(), 0);
-        self.client.await_leaders().unwrap();
+        self.client.create_ready_topic(topic, 1, configs);
     }
 
     fn write(&mut self, topic: &str, key: &str) {
-        assert_eq!(
-            self.client
-                .produce(topic, 0, record(key, Some("value")))
-                .unwrap()
-                .error_code,
-            0
-        );
+        self.client.append(topic, 0, record(key, Some("value")));
     }
 
     fn delete_before(&mut self, topic: &str, offset: i64) {

@@ -1,7 +1,7 @@
 //! Metrics, with the names that dashboards use, and the health check.
 
 use crate::quotas;
-use crate::support::client::{Client, fetch_request, produce_request};
+use crate::support::client::{fetch_request, produce_request};
 use crate::support::waiting::{Deadline, wait_until};
 use crate::support::{Broker, Start, TestFolder, free_port, http, roles, users};
 use ottla_messages::fetch_request::FetchRequest;
@@ -93,10 +93,9 @@ const BOARD: &[&str] = &[
 fn the_heap_in_use_rises_and_falls_with_the_number_of_partitions() {
     let watched = start();
     let heap = || watched.metrics()["ottla_heap_used_bytes"];
-    let mut client = Client::connect(watched.broker.address()).unwrap();
+    let mut client = watched.broker.client();
     let empty = heap();
-    assert_eq!(client.create_topic("wide", 1000, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    client.create_ready_topic("wide", 1000, &[]);
     let full = heap();
     assert!(full > empty + 1e6, "{empty} and {full}");
     assert_eq!(client.delete_topic("wide").unwrap(), 0);
@@ -106,12 +105,11 @@ fn the_heap_in_use_rises_and_falls_with_the_number_of_partitions() {
 #[test]
 fn metrics_of_the_strimzi_dashboard_exist_and_count_client_traffic() {
     let watched = start();
-    let mut client = Client::connect(watched.broker.address()).unwrap();
-    assert_eq!(client.create_topic("orders", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
-    let records = crate::support::log::batch("orders", 3, 10, BatchSpec::default());
+    let mut client = watched.broker.client();
+    client.create_ready_topic("orders", 1, &[]);
+    let records = crate::support::log::plain_batch("orders", 3, 10);
     let size = records.len() as f64;
-    assert_eq!(client.produce("orders", 0, records).unwrap().error_code, 0);
+    client.append("orders", 0, records);
     client.fetch("orders", 0, 0).unwrap();
     client.fetch("orders", 0, 99).unwrap();
     let metrics = watched.metrics();
@@ -140,11 +138,10 @@ fn metrics_of_the_strimzi_dashboard_exist_and_count_client_traffic() {
 #[test]
 fn a_partition_that_takes_acks_all_is_not_reported_as_under_min_isr() {
     let watched = start();
-    let mut client = Client::connect(watched.broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[("min.insync.replicas", "2")]).unwrap(), 0);
-    client.await_leaders().unwrap();
-    let records = crate::support::log::batch("t", 1, 10, BatchSpec::default());
-    assert_eq!(client.produce("t", 0, records).unwrap().error_code, 0);
+    let mut client = watched.broker.client();
+    client.create_ready_topic("t", 1, &[("min.insync.replicas", "2")]);
+    let records = crate::support::log::plain_batch("t", 1, 10);
+    client.append("t", 0, records);
     assert_eq!(
         watched.metrics()["kafka_server_replicamanager_underminisrpartitioncount"],
         0.0
@@ -154,9 +151,8 @@ fn a_partition_that_takes_acks_all_is_not_reported_as_under_min_isr() {
 #[test]
 fn request_times_tell_waiting_from_work() {
     let watched = start();
-    let mut client = Client::connect(watched.broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = watched.broker.client();
+    client.create_ready_topic("t", 1, &[]);
     let waiting = FetchRequest {
         max_wait_ms: 300,
         min_bytes: 1,
@@ -169,7 +165,7 @@ fn request_times_tell_waiting_from_work() {
         ..waiting
     };
     let _: FetchResponse = client.call(12, &of_follower).unwrap();
-    let records = || crate::support::log::batch("t", 1, 10, BatchSpec::default());
+    let records = || crate::support::log::plain_batch("t", 1, 10);
     client.ask(9, &produce_request(0, "t", 0, records())).unwrap();
     client.produce("t", 0, records()).unwrap();
     // A request is counted after its response is sent, and before the next one is handled.
@@ -202,11 +198,10 @@ fn request_times_tell_waiting_from_work() {
 #[test]
 fn partitions_have_the_metrics_of_the_kafka_exporter() {
     let watched = start();
-    let mut client = Client::connect(watched.broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 2, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
-    let records = crate::support::log::batch("t", 5, 10, BatchSpec::default());
-    assert_eq!(client.produce("t", 1, records).unwrap().error_code, 0);
+    let mut client = watched.broker.client();
+    client.create_ready_topic("t", 2, &[]);
+    let records = crate::support::log::plain_batch("t", 5, 10);
+    client.append("t", 1, records);
     assert_eq!(client.delete_records("t", 1, 2).unwrap(), Ok(2));
     let metrics = watched.metrics();
     for (name, value) in [
@@ -229,11 +224,10 @@ fn partitions_have_the_metrics_of_the_kafka_exporter() {
 #[test]
 fn a_batch_that_takes_long_to_validate_is_counted_once() {
     let watched = start();
-    let mut client = Client::connect(watched.broker.address()).unwrap();
+    let mut client = watched.broker.client();
     assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
     let compacted = [("cleanup.policy", "compact")];
-    assert_eq!(client.create_topic("compacted", 1, &compacted).unwrap(), 0);
-    client.await_leaders().unwrap();
+    client.create_ready_topic("compacted", 1, &compacted);
     // Only the last record has no key, so the compacted topic cannot refuse the batch before it is unpacked.
     let mut batch = BatchBuilder::new(BatchSpec::default());
     batch.push(1, Some(b"key"), Some(&vec![0; 8 << 20]), &[]);
@@ -257,11 +251,10 @@ fn a_batch_that_takes_long_to_validate_is_counted_once() {
 #[test]
 fn quota_metrics_exist_only_for_clients_with_a_quota() {
     let watched = start();
-    let mut client = Client::connect(watched.broker.address()).unwrap();
-    assert_eq!(client.create_topic("orders", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = watched.broker.client();
+    client.create_ready_topic("orders", 1, &[]);
     let mut send = || {
-        let records = crate::support::log::batch("orders", 1, 100_000, BatchSpec::default());
+        let records = crate::support::log::plain_batch("orders", 1, 100_000);
         let answer: ProduceResponse = client.call(9, &produce_request(1, "orders", 0, records)).unwrap();
         answer.throttle_time_ms
     };
@@ -270,7 +263,7 @@ fn quota_metrics_exist_only_for_clients_with_a_quota() {
         watched.metrics().get(&name).copied()
     };
     let limit = |per_second| {
-        let mut client = Client::connect(watched.broker.address()).unwrap();
+        let mut client = watched.broker.client();
         quotas::alter(&mut client, ("user", "ANONYMOUS"), "producer_byte_rate", per_second);
     };
     assert_eq!(send(), 0);
@@ -311,7 +304,7 @@ fn successful_and_failed_logins_are_counted_per_listener() {
     // The count before includes the node's own logins.
     let [before, _] = counts();
     users::come(watched.broker.address(), "alice");
-    let wrong = users::name_mechanism(watched.broker.address(), "PLAIN").print_line("\0alice\0wrong");
+    let wrong = users::name_mechanism(watched.broker.address(), "PLAIN").authenticate("\0alice\0wrong");
     assert_eq!(wrong.error_code, 58);
     let [successful, failed] = counts();
     assert!(successful > before, "{successful}, {before} before");
@@ -392,12 +385,11 @@ fn the_web_page_hides_topics_that_anonymous_users_may_not_describe() {
         http,
         _folder: folder,
     };
-    let mut client = Client::connect(watched.broker.address()).unwrap();
+    let mut client = watched.broker.client();
     for topic in ["open", "secret"] {
-        assert_eq!(client.create_topic(topic, 1, &[]).unwrap(), 0);
-        client.await_leaders().unwrap();
-        let records = crate::support::log::batch(topic, 1, 10, BatchSpec::default());
-        assert_eq!(client.produce(topic, 0, records).unwrap().error_code, 0);
+        client.create_ready_topic(topic, 1, &[]);
+        let records = crate::support::log::plain_batch(topic, 1, 10);
+        client.append(topic, 0, records);
     }
     let topics = || watched.get("/api/cluster");
     assert!(topics().1.contains("open") && topics().1.contains("secret"));
@@ -497,14 +489,13 @@ fn a_restarted_broker_is_unhealthy_until_its_old_session_expires() {
 #[test]
 fn the_web_page_shows_only_the_first_headers_of_a_record_with_a_million() {
     let watched = start();
-    let mut client = Client::connect(watched.broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = watched.broker.client();
+    client.create_ready_topic("t", 1, &[]);
     let mut batch = BatchBuilder::new(BatchSpec::default());
     let headers = vec![(&b"h"[..], None); 1_000_000];
     batch.push(1, None, Some(b"value"), &headers);
     let batch = batch.finish(Compression::of(Codec::Gzip));
-    assert_eq!(client.produce("t", 0, batch).unwrap().error_code, 0);
+    client.append("t", 0, batch);
     let (status, shown) = watched.get("/api/messages?topic=t");
     assert_eq!(status, 200);
     assert!(shown.contains("value") && shown.contains("and more"), "{shown:.300}");

@@ -4,12 +4,13 @@
 //! `KEEP=1` keeps the folders, and `KAFKA_VERSION` selects the release of the controllers.
 
 use crate::remote_log::{first_high_watermark, observe};
+use crate::support::client::{create_request, new_topic};
 use crate::support::waiting::eventually;
 use ottla_client::peers::connection::Connection;
 use ottla_config::BrokerConfig;
 use ottla_config::voters::Address;
 use ottla_decisions::metadata::{Changes, Image};
-use ottla_messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_messages::create_topics_request::CreateTopicsRequest;
 use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_node::quorum::metadata_log::MetadataLog;
 use ottla_node::quorum::observer::{ImageListener, Observer, Published};
@@ -230,16 +231,9 @@ async fn create(names: &[String]) {
     let mut connection = Connection::open(&address, &Security::None, "test", TIMEOUT)
         .await
         .unwrap();
-    let topics = names.iter().map(|name| CreatableTopic {
-        name: name.as_str().into(),
-        num_partitions: 2,
-        replication_factor: 1,
-        ..Default::default()
-    });
     let request = CreateTopicsRequest {
-        topics: topics.collect(),
         timeout_ms: 10_000,
-        ..Default::default()
+        ..create_request(names.iter().map(|name| new_topic(name, 2, 1)))
     };
     let answer: CreateTopicsResponse = connection.call(&request, 7, TIMEOUT).await.unwrap();
     assert!(answer.topics.iter().all(|topic| topic.error_code == 0), "{answer:?}");

@@ -1,13 +1,14 @@
 //! The login, the permissions and the data of the web page. `compat/tests/test_page.py` tests the page itself, in a
 //! browser.
 
+use crate::streams_groups;
 use crate::support::certificates::{self, Authority};
 use crate::support::client::Client;
-use crate::support::log::batch;
+use crate::support::groups::coordinator;
+use crate::support::log::plain_batch;
 use crate::support::transactional::{Producer, until_ready};
 use crate::support::waiting::{eventually, wait_for, wait_until};
 use crate::support::{Broker, Start, TestFolder, free_port, http, users};
-use crate::{share_groups, streams_groups};
 use ottla_decisions::auth::scram::Mechanism;
 use ottla_messages::alter_user_scram_credentials_request::{
     AlterUserScramCredentialsRequest, ScramCredentialUpsertion,
@@ -99,10 +100,9 @@ impl Browser {
 /// Creates topics with one record each.
 fn fill(client: &mut Client, topics: &[&str]) {
     for topic in topics {
-        assert_eq!(client.create_topic(topic, 1, &[]).unwrap(), 0);
-        client.await_leaders().unwrap();
-        let records = batch(&format!("in-{topic}"), 1, 20, BatchSpec::default());
-        assert_eq!(client.produce(topic, 0, records).unwrap().error_code, 0);
+        client.create_ready_topic(topic, 1, &[]);
+        let records = plain_batch(&format!("in-{topic}"), 1, 20);
+        client.append(topic, 0, records);
     }
 }
 
@@ -278,7 +278,7 @@ fn other_web_sites_and_proxies_cannot_make_changes() {
     }
     assert_eq!(browser.get("/api/create-topic?topic=t").0, 404);
     assert_eq!(browser.send("OPTIONS /api/create-topic", "", "").0, 405);
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     assert!(client.metadata().unwrap().topics.is_empty());
     assert_eq!(create(&format!("{JSON}Origin: http://localhost:1\r\n")), 200);
 }
@@ -287,9 +287,9 @@ fn other_web_sites_and_proxies_cannot_make_changes() {
 fn a_streams_group_is_shown_with_its_members_and_their_partitions() {
     let folder = TestFolder::make();
     let (broker, browser) = open(Start::on(folder.path()).set("group.streams.initial.rebalance.delay.ms", "0"));
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     fill(&mut client, &["t"]);
-    share_groups::coordinator(&mut client);
+    coordinator(&mut client);
     streams_groups::repeat(
         &mut client,
         &streams_groups::join(Vec::new()),
@@ -339,14 +339,13 @@ fn a_form_must_be_a_json_object() {
 fn pages_of_messages_have_no_gaps_or_repeats_even_if_timestamps_go_back() {
     let folder = TestFolder::make();
     let (broker, browser) = open(Start::on(folder.path()));
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 3, &[("retention.ms", "-1")]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 3, &[("retention.ms", "-1")]);
     for partition in 0..3 {
         let mut records = BatchBuilder::new(BatchSpec::default());
         (0..10).for_each(|offset| records.push((offset * 7 + i64::from(partition)) % 10, None, None, &[]));
         let records = records.finish(Compression::of(Codec::None));
-        assert_eq!(client.produce("t", partition, records).unwrap().error_code, 0);
+        client.append("t", partition, records);
     }
     let all: Vec<_> = (0..3)
         .flat_map(|partition| (0..10).map(move |offset| (partition, offset)))
@@ -377,11 +376,11 @@ fn pages_of_messages_have_no_gaps_or_repeats_even_if_timestamps_go_back() {
 fn the_newest_message_is_shown_even_if_messages_are_large() {
     let folder = TestFolder::make();
     let (broker, browser) = open(Start::on(folder.path()));
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     fill(&mut client, &["t"]);
     for number in 0..20 {
-        let records = batch(&format!("large-{number}"), 1, 200_000, BatchSpec::default());
-        assert_eq!(client.produce("t", 0, records).unwrap().error_code, 0);
+        let records = plain_batch(&format!("large-{number}"), 1, 200_000);
+        client.append("t", 0, records);
     }
     assert!(browser.get("/api/messages?topic=t").1.contains("large-19"));
 }
@@ -390,11 +389,11 @@ fn the_newest_message_is_shown_even_if_messages_are_large() {
 fn a_page_of_large_messages_has_a_limited_size() {
     let folder = TestFolder::make();
     let (broker, browser) = open(Start::on(folder.path()));
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     fill(&mut client, &["t"]);
     for number in 0..4 {
-        let records = batch(&format!("large-{number}"), 50, 16_000, BatchSpec::default());
-        assert_eq!(client.produce("t", 0, records).unwrap().error_code, 0);
+        let records = plain_batch(&format!("large-{number}"), 50, 16_000);
+        client.append("t", 0, records);
     }
     let (_, page) = browser.get("/api/messages?topic=t&count=500");
     assert!(page.contains("large-3/49/") && page.len() < 1_500_000, "{}", page.len());
@@ -404,20 +403,19 @@ fn a_page_of_large_messages_has_a_limited_size() {
 fn the_newest_messages_are_found_even_if_most_offsets_have_none() {
     let folder = TestFolder::make();
     let (broker, browser) = open(Start::on(folder.path()).set("log.cleaner.backoff.ms", "10"));
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let configs = [
         ("cleanup.policy", "compact"),
         ("min.cleanable.dirty.ratio", "0"),
         ("segment.ms", "1"),
     ];
-    assert_eq!(client.create_topic("t", 1, &configs).unwrap(), 0);
-    client.await_leaders().unwrap();
+    client.create_ready_topic("t", 1, &configs);
     // The later timestamps begin new segments, so that the earlier ones are compacted.
     for (time, key, count) in [(0, "oldest", 1), (10, "often", 20_000), (20, "newest", 1)] {
         let mut records = BatchBuilder::new(BatchSpec::default());
         (0..count).for_each(|_| records.push(time, Some(key.as_bytes()), Some(b"v"), &[]));
         let records = records.finish(Compression::of(Codec::None));
-        assert_eq!(client.produce("t", 0, records).unwrap().error_code, 0);
+        client.append("t", 0, records);
     }
     wait_until(|| browser.get("/api/messages?topic=t").1.contains("oldest"));
 }
@@ -426,7 +424,7 @@ fn the_newest_messages_are_found_even_if_most_offsets_have_none() {
 fn wrong_values_in_a_form_change_nothing() {
     let folder = TestFolder::make();
     let (broker, browser) = open(Start::on(folder.path()));
-    fill(&mut Client::connect(broker.address()).unwrap(), &["t"]);
+    fill(&mut broker.client(), &["t"]);
     let long = "x".repeat(40_000);
     for (path, form) in [
         (
@@ -507,7 +505,7 @@ fn a_search_or_a_change_needs_a_login_its_right_and_the_own_site() {
 fn only_the_records_and_the_topic_that_were_shown_are_deleted() {
     let folder = TestFolder::make();
     let (broker, browser) = open(Start::on(folder.path()));
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     fill(&mut client, &["t"]);
     let shown = json!({"topic": "t", "id": browser.json("/api/topic?topic=t")["id"], "ends": {"0": 1}}).to_string();
     assert_eq!(browser.post("/api/produce", r#"{"topic":"t","value":"later"}"#).0, 200);
@@ -525,7 +523,7 @@ fn only_the_records_and_the_topic_that_were_shown_are_deleted() {
 fn the_lag_of_a_share_group_is_a_metric() {
     let folder = TestFolder::make();
     let (broker, browser) = open(Start::on(folder.path()));
-    fill(&mut Client::connect(broker.address()).unwrap(), &["t"]);
+    fill(&mut broker.client(), &["t"]);
     let rewind = r#"{"group":"g","topic":"t","to":"earliest","share":true}"#;
     assert_eq!(browser.post("/api/reset-offsets", rewind).0, 200);
     eventually(|| {
@@ -540,7 +538,7 @@ fn the_lag_of_a_share_group_is_a_metric() {
 fn only_committed_records_count_for_the_lag_as_a_time() {
     let folder = TestFolder::make();
     let (broker, browser) = open(Start::on(folder.path()));
-    let client = &mut Client::connect(broker.address()).unwrap();
+    let client = &mut broker.client();
     fill(client, &["t"]);
     assert_eq!(
         browser
@@ -586,7 +584,7 @@ fn plain_text_is_sent_again_into_a_topic_with_a_schema_only_on_request() {
     let folder = TestFolder::make();
     let registry = Browser::on_free_port();
     let (broker, browser) = open(Start::on(folder.path()).argument(&format!("--schema-registry={}", registry.port)));
-    fill(&mut Client::connect(broker.address()).unwrap(), &["t", "u"]);
+    fill(&mut broker.client(), &["t", "u"]);
     let headers = format!("{JSON}Connection: close\r\n");
     assert_eq!(
         registry

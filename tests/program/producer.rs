@@ -49,7 +49,7 @@ fn ends_with(client: &mut Client, end: i64) {
 async fn a_transaction_is_committed_whole_or_not_at_all() {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     // The limit allows one of the records below, but not three in a batch.
     let small = [("max.message.bytes", "170")];
     assert_eq!(client.create_topic(TOPIC, 1, &small).unwrap(), 0);
@@ -79,7 +79,7 @@ async fn a_transaction_is_not_committed_if_one_of_its_records_was_too_large_to_b
     assert!(producer.send(&record(&vec![0; 2 << 20])).await.is_err());
     assert!(producer.commit().await.is_err());
 
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     transactional::Producer::begin(&mut client, NAME);
     ends_with(&mut client, 2);
     let aborted = client.fetch_committed(TOPIC, 0, 0).unwrap().aborted_transactions;

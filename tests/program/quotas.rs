@@ -1,17 +1,15 @@
 //! Client quotas: the response tells a client over its quota how long it is throttled, and the broker reads no more
 //! requests from it until then.
 
-use crate::support::client::{Client, fetch_request, frame, produce_request};
+use crate::support::client::{Client, fetch_request, frame, produce_request, quota_request};
 use crate::support::cluster::Cluster;
-use crate::support::log::batch;
+use crate::support::log::plain_batch;
 use crate::support::{Broker, Start, TestFolder};
 use bytes::Bytes;
-use ottla_messages::alter_client_quotas_request::{AlterClientQuotasRequest, EntityData, EntryData, OpData};
 use ottla_messages::alter_client_quotas_response::AlterClientQuotasResponse;
 use ottla_messages::fetch_request::{FetchPartition, FetchRequest};
 use ottla_messages::fetch_response::FetchResponse;
 use ottla_messages::produce_response::ProduceResponse;
-use ottla_records::build::BatchSpec;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
@@ -20,9 +18,8 @@ const TOPIC: &str = "limited";
 fn start(folder: &TestFolder) -> Broker {
     // Allows bursts of two seconds' worth of the quota.
     let broker = Start::on(folder.path()).set("quota.window.num", "3").start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic(TOPIC, 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic(TOPIC, 1, &[]);
     broker
 }
 
@@ -32,32 +29,17 @@ fn limit(broker: &Broker, key: &str, per_second: f64) {
 }
 
 fn limit_of(broker: &Broker, entity: (&str, &str), key: &str, per_second: f64) {
-    alter(&mut Client::connect(broker.address()).unwrap(), entity, key, per_second);
+    alter(&mut broker.client(), entity, key, per_second);
 }
 
 pub fn alter(client: &mut Client, (kind, name): (&str, &str), key: &str, per_second: f64) {
-    let entity = EntityData {
-        entity_type: kind.into(),
-        entity_name: Some(name.into()),
-    };
-    let op = OpData {
-        key: key.into(),
-        value: per_second,
-        remove: false,
-    };
-    let request = AlterClientQuotasRequest {
-        entries: vec![EntryData {
-            entity: vec![entity],
-            ops: vec![op],
-        }],
-        validate_only: false,
-    };
+    let request = quota_request(kind, Some(name), key, per_second);
     let answer: AlterClientQuotasResponse = client.call(1, &request).unwrap();
     assert_eq!(answer.entries[0].error_code, 0);
 }
 
 fn records(bytes: usize) -> Bytes {
-    batch("limited", 1, bytes, BatchSpec::default())
+    plain_batch("limited", 1, bytes)
 }
 
 /// Measures the time until a request is answered and the next one, too. The throttling begins with the response, which
@@ -74,7 +56,7 @@ fn a_producer_over_its_quota_gets_its_response_and_is_then_muted() {
     let folder = TestFolder::make();
     let broker = start(&folder);
     limit(&broker, "producer_byte_rate", 100_000.0);
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let send = |client: &mut Client, bytes| -> ProduceResponse {
         client.call(9, &produce_request(1, TOPIC, 0, records(bytes))).unwrap()
     };
@@ -91,8 +73,8 @@ fn a_producer_over_its_quota_gets_its_response_and_is_then_muted() {
 fn a_consumer_over_its_quota_gets_no_records_until_the_throttle_time_is_over() {
     let folder = TestFolder::make();
     let broker = start(&folder);
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.produce(TOPIC, 0, records(150_000)).unwrap().error_code, 0);
+    let mut client = broker.client();
+    client.append(TOPIC, 0, records(150_000));
     limit(&broker, "consumer_byte_rate", 100_000.0);
     let mut fetch = || -> FetchResponse { client.call(11, &fetch_request(TOPIC, 0, 0)).unwrap() };
     let first = fetch();
@@ -110,9 +92,8 @@ fn a_consumer_over_its_quota_gets_no_records_until_the_throttle_time_is_over() {
 fn a_consumer_with_many_partitions_is_charged_only_for_those_in_its_responses() {
     let folder = TestFolder::make();
     let broker = start(&folder);
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("wide", 100, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("wide", 100, &[]);
     let mut request = fetch_request("wide", 0, 0);
     let first = request.topics[0].partitions[0].clone();
     let wanted = |partition| FetchPartition {
@@ -138,7 +119,7 @@ fn the_request_quota_throttles_a_client_for_at_most_one_second() {
     let folder = TestFolder::make();
     let broker = start(&folder);
     limit(&broker, "request_percentage", 0.000_001);
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let (answer, took) = until_heard(&mut client, |client| client.metadata().unwrap());
     assert_eq!(answer.throttle_time_ms, 1_000);
     assert!(took >= Duration::from_secs(1), "{took:?}");
@@ -148,8 +129,8 @@ fn the_request_quota_throttles_a_client_for_at_most_one_second() {
 fn a_consumer_over_its_request_quota_gets_no_records() {
     let folder = TestFolder::make();
     let broker = start(&folder);
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.produce(TOPIC, 0, records(100)).unwrap().error_code, 0);
+    let mut client = broker.client();
+    client.append(TOPIC, 0, records(100));
     limit(&broker, "request_percentage", 0.000_001);
     let answer: FetchResponse = client.call(11, &fetch_request(TOPIC, 0, 0)).unwrap();
     assert_eq!((answer.throttle_time_ms, answer.responses.len()), (1_000, 0));
@@ -174,7 +155,7 @@ fn follower_fetches_are_not_throttled_by_the_request_quota() {
     let folder = TestFolder::make();
     let broker = start(&folder);
     limit(&broker, "request_percentage", 0.000_001);
-    let mut follower = Client::connect(broker.address()).unwrap();
+    let mut follower = broker.client();
     let request = FetchRequest {
         replica_id: 2,
         ..fetch_request(TOPIC, 0, 0)
@@ -192,7 +173,7 @@ fn produce_without_acks_is_not_delayed_by_the_request_quota() {
     let folder = TestFolder::make();
     let broker = start(&folder);
     limit(&broker, "request_percentage", 0.000_001);
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let began = Instant::now();
     for _ in 0..10 {
         let request = produce_request(0, TOPIC, 0, records(100));
@@ -239,8 +220,7 @@ fn a_throttled_client_that_disconnects_no_longer_counts_as_a_connection() {
     };
     let come = || std::iter::repeat_with(come).flatten().next().unwrap();
     let mut client = come();
-    assert_eq!(client.create_topic(TOPIC, 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    client.create_ready_topic(TOPIC, 1, &[]);
     drop(client);
     alter(&mut come(), ("user", "ANONYMOUS"), "producer_byte_rate", 1.0);
     let answer: ProduceResponse = come().call(9, &produce_request(1, TOPIC, 0, records(150_000))).unwrap();

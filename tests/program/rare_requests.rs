@@ -1,30 +1,27 @@
 //! Rare requests that Ottla answers differently from Apache Kafka 4.3.1, each with the reason. Those with the same
 //! answer are in `protocol-tests/exchanges/80-rare-requests.txt`.
 
-use crate::support::client::{Client, fetch_request, produce_request};
-use crate::support::log::batch;
+use crate::support::client::{Client, fetch_request, produce_request, quota_request};
+use crate::support::log::plain_batch;
 use crate::support::{Broker, Start, TestFolder};
 use bytes::Bytes;
-use ottla_messages::alter_client_quotas_request::{AlterClientQuotasRequest, EntityData, EntryData, OpData};
 use ottla_messages::alter_client_quotas_response::AlterClientQuotasResponse;
 use ottla_messages::describe_groups_request::DescribeGroupsRequest;
 use ottla_messages::describe_groups_response::DescribeGroupsResponse;
 use ottla_messages::fetch_response::FetchResponse;
 use ottla_messages::produce_response::ProduceResponse;
 use ottla_messages::writer::Records;
-use ottla_records::build::BatchSpec;
 use ottla_types::ErrorCode;
 
 fn broker_with_topic(folder: &TestFolder) -> (Broker, Client) {
     let broker = Start::on(folder.path()).start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &[]);
     (broker, client)
 }
 
 fn one_record() -> Bytes {
-    batch("record", 1, 10, BatchSpec::default())
+    plain_batch("record", 1, 10)
 }
 
 /// Kafka appends only the last batch of a partition, and reports success once. The other batches are lost unnoticed.
@@ -80,22 +77,7 @@ fn a_group_that_is_named_twice_is_described_once() {
 fn a_quota_that_is_not_a_number_is_refused() {
     let folder = TestFolder::make();
     let (_broker, mut client) = broker_with_topic(&folder);
-    let entity = EntityData {
-        entity_type: "client-id".into(),
-        entity_name: None,
-    };
-    let quota = OpData {
-        key: "request_percentage".into(),
-        value: f64::NAN,
-        remove: false,
-    };
-    let request = AlterClientQuotasRequest {
-        entries: vec![EntryData {
-            entity: vec![entity],
-            ops: vec![quota],
-        }],
-        validate_only: false,
-    };
+    let request = quota_request("client-id", None, "request_percentage", f64::NAN);
     let answer: AlterClientQuotasResponse = client.call(1, &request).unwrap();
     assert_eq!(answer.entries[0].error_code, ErrorCode::InvalidRequest.code());
 }

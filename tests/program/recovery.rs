@@ -1,15 +1,14 @@
 //! Combined nodes come back from everyday faults without an operator.
 
-use crate::support::client::{Client, produce_request};
+use crate::support::client::produce_request;
 use crate::support::cluster::{led_by, reassign};
 use crate::support::combined::Nodes;
-use crate::support::log::{batch, numbered};
+use crate::support::log::{batch, numbered, plain_batch};
 use crate::support::transactional::Producer;
 use crate::support::waiting::{eventually, wait_for_value};
 use crate::support::{Broker, Start, TestFolder, tool};
 use bytes::Bytes;
 use ottla_messages::produce_response::ProduceResponse;
-use ottla_records::BatchSpec;
 use std::fs;
 use std::os::unix::fs::FileExt;
 
@@ -52,7 +51,7 @@ fn a_new_owner_or_mode_after_a_kill_is_no_restore_but_a_copy_over_the_files_is()
     nodes.run(&[1, 3]);
     nodes.until(1, |partition| partition.leader_id == -1);
     nodes.run(&[2]);
-    assert_eq!(nodes.write(0, &batch("new", 1, 100, BatchSpec::default())), 3);
+    assert_eq!(nodes.write(0, &plain_batch("new", 1, 100)), 3);
 }
 
 #[test]
@@ -82,7 +81,7 @@ fn after_a_power_failure_of_three_nodes_the_better_log_of_two_leads() {
 #[test]
 fn a_replica_whose_only_remaining_records_have_diverged_is_copied_again() {
     let mut nodes = Nodes::start("log.segment.bytes=1048576\nreplica.lag.time.max.ms=2000", "");
-    let whole_segment = batch("large", 1, 600_000, BatchSpec::default());
+    let whole_segment = plain_batch("large", 1, 600_000);
     nodes.create("t", "1:2:3");
     nodes.write(0, &whole_segment);
     nodes.kill(&[2, 3]);
@@ -152,9 +151,8 @@ fn a_producer_can_abort_a_transaction_that_has_timed_out_after_a_downgrade() {
     let broker = Start::on(folder.path())
         .set("transaction.abort.timed.out.transaction.cleanup.interval.ms", "100")
         .start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &[]);
     let mut producer = Producer::with_timeout(&mut client, "p", 1_500);
     assert_eq!(producer.send(&mut client, 12, "t", 0), (0, 0));
     change_features(&broker, "downgrade --feature transaction.version=1");

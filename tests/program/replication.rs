@@ -1,11 +1,10 @@
 //! Replication between several brokers: followers must have what the leader has.
 
-use crate::support::client::{Client, fetch_request, produce_request};
+use crate::support::client::{Client, assigned_topic, create_request, fetch_request, produce_request};
 use crate::support::cluster::{Cluster, LONG_TIMEOUTS, led_by, reassign};
 use crate::support::free_port;
-use crate::support::log::{batch, read_all};
+use crate::support::log::{batch, plain_batch, read_all};
 use crate::support::waiting::{Deadline, TIMEOUT, wait_until};
-use ottla_messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
 use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_messages::describe_producers_request::{DescribeProducersRequest, TopicRequest};
 use ottla_messages::describe_producers_response::DescribeProducersResponse;
@@ -22,7 +21,7 @@ use std::io::ErrorKind;
 
 /// Produces records that only the leader acknowledges (`acks=1`).
 fn produce(client: &mut Client, topic: &str, name: &str, records: usize) -> i64 {
-    let records = batch(name, records, 100, BatchSpec::default());
+    let records = plain_batch(name, records, 100);
     let answer = client.produce_with(1, topic, 0, records).unwrap();
     assert_eq!(answer.error_code, 0, "{answer:?}");
     answer.base_offset
@@ -31,9 +30,7 @@ fn produce(client: &mut Client, topic: &str, name: &str, records: usize) -> i64 
 #[test]
 fn followers_have_the_same_log_as_the_leader_even_after_a_crash() {
     let mut cluster = Cluster::start(&[]);
-    cluster.create_topic("t", &[1, 2, 3]);
-    let mut client = cluster.client(1);
-    client.metadata_when(led_by(1)).unwrap();
+    let mut client = cluster.create_first_topic("t", &[1, 2, 3]);
     for number in 0..20 {
         produce(&mut client, "t", &format!("early {number}"), 1 + number);
     }
@@ -52,9 +49,7 @@ fn followers_have_the_same_log_as_the_leader_even_after_a_crash() {
 #[test]
 fn describe_producers_also_works_on_followers() {
     let cluster = Cluster::start(&[]);
-    cluster.create_topic("t", &[1, 2]);
-    let mut client = cluster.client(1);
-    client.metadata_when(led_by(1)).unwrap();
+    let mut client = cluster.create_first_topic("t", &[1, 2]);
     let spec = BatchSpec {
         producer_id: 7,
         producer_epoch: 0,
@@ -95,9 +90,7 @@ fn elect(client: &mut Client, topic: &str) {
 fn records_that_the_new_leader_lacks_are_truncated() {
     // Replicates one batch at a time, so that a Fetch response in flight never has more than the next one.
     let cluster = Cluster::start(&[("replica.fetch.response.max.bytes", "1")]);
-    cluster.create_topic("t", &[1, 2]);
-    let mut client = cluster.client(1);
-    client.metadata_when(led_by(1)).unwrap();
+    let mut client = cluster.create_first_topic("t", &[1, 2]);
     produce(&mut client, "t", "common", 10);
     cluster.until_same(1, 2, "t");
     let mut end = 10;
@@ -122,9 +115,7 @@ fn records_that_the_new_leader_lacks_are_truncated() {
 #[test]
 fn a_new_replica_starts_at_the_log_start_offset_of_the_leader() {
     let cluster = Cluster::start(&[]);
-    cluster.create_topic("t", &[1]);
-    let mut client = cluster.client(1);
-    client.metadata_when(led_by(1)).unwrap();
+    let mut client = cluster.create_first_topic("t", &[1]);
     for number in 0..10 {
         produce(&mut client, "t", &format!("{number}"), 10);
     }
@@ -154,9 +145,7 @@ fn replication_of_a_new_topic_does_not_wait_for_a_pending_fetch() {
             metadata.topics.len() == count && partitions.all(|partition| partition.leader_id == 1)
         };
         client.metadata_when(is_led).unwrap();
-        let produced = client
-            .produce(topic, 0, batch("first", 1, 10, BatchSpec::default()))
-            .unwrap();
+        let produced = client.produce(topic, 0, plain_batch("first", 1, 10)).unwrap();
         assert_eq!(produced.error_code, 0, "{topic}");
         if cfg!(target_os = "linux") {
             let before = std::mem::replace(&mut sockets, cluster.broker(2).sockets());
@@ -170,38 +159,21 @@ fn replication_of_a_new_topic_does_not_wait_for_a_pending_fetch() {
 fn a_large_topic_takes_writes_with_acks_all_while_its_folders_are_created() {
     let cluster = Cluster::start(&[("replica.fetch.wait.max.ms", "30000")]);
     let mut client = cluster.client(1);
-    let topic = CreatableTopic {
-        name: "t".into(),
-        num_partitions: -1,
-        replication_factor: -1,
-        assignments: Vec::from_iter((0..100).map(|partition_index| CreatableReplicaAssignment {
-            partition_index,
-            broker_ids: vec![1, 2],
-        })),
-        ..Default::default()
-    };
-    let request = CreateTopicsRequest {
-        topics: vec![topic],
-        timeout_ms: 60_000,
-        ..Default::default()
-    };
+    let request = create_request([assigned_topic("t", 100, &[1, 2])]);
     let _: CreateTopicsResponse = client.call(6, &request).unwrap();
     client.metadata_when(led_by(1)).unwrap();
     for partition in [0, 50, 99] {
-        let produced = client.produce("t", partition, batch("first", 1, 10, BatchSpec::default()));
-        assert_eq!(produced.unwrap().error_code, 0, "{partition}");
+        client.append("t", partition, plain_batch("first", 1, 10));
     }
 }
 
 #[test]
 fn pipelined_batches_are_appended_while_earlier_ones_wait_for_followers() {
     let cluster = Cluster::start(&LONG_TIMEOUTS);
-    cluster.create_topic("t", &[1, 2]);
-    let mut client = cluster.client(1);
-    client.metadata_when(led_by(1)).unwrap();
+    let mut client = cluster.create_first_topic("t", &[1, 2]);
     let send = |acks, name| ProduceRequest {
         timeout_ms: 60_000,
-        ..produce_request(acks, "t", 0, batch(name, 1, 100, BatchSpec::default()))
+        ..produce_request(acks, "t", 0, plain_batch(name, 1, 100))
     };
     let first: ProduceResponse = client.call(8, &send(-1, "first")).unwrap();
     assert_eq!(offset(&first), (0, 0));
@@ -238,7 +210,7 @@ fn a_waiting_produce_request_does_not_extend_connections_max_idle_ms() {
         let mut client = cluster.client(1);
         let request = ProduceRequest {
             timeout_ms: i32::MAX,
-            ..produce_request(-1, "t", 0, batch("t", 1, 10, BatchSpec::default()))
+            ..produce_request(-1, "t", 0, plain_batch("t", 1, 10))
         };
         client.ask(9, &request).unwrap();
         let closed = client.read_frame().unwrap_err();
@@ -329,9 +301,7 @@ fn offset(answer: &ProduceResponse) -> (i16, i64) {
 #[test]
 fn a_follower_moves_to_another_log_directory_while_records_come() {
     let cluster = Cluster::start(&[]);
-    cluster.create_topic("t", &[1, 2]);
-    let mut client = cluster.client(1);
-    client.metadata_when(led_by(1)).unwrap();
+    let mut client = cluster.create_first_topic("t", &[1, 2]);
     produce(&mut client, "t", "first", 10);
     cluster.until_same(1, 2, "t");
     let [from, to] = cluster.dirs(2, "t");
@@ -348,9 +318,7 @@ fn a_follower_moves_to_another_log_directory_while_records_come() {
 #[test]
 fn a_corrupt_partition_does_not_delay_replication_of_others() {
     let mut cluster = Cluster::start(&[]);
-    cluster.create_topic("spoilt", &[1]);
-    let mut client = cluster.client(1);
-    client.metadata_when(led_by(1)).unwrap();
+    let mut client = cluster.create_first_topic("spoilt", &[1]);
     produce(&mut client, "spoilt", "first", 10);
     let [dir, _] = cluster.dirs(1, "spoilt");
     let file = dir.join("spoilt-0/00000000000000000000.log");
@@ -362,8 +330,7 @@ fn a_corrupt_partition_does_not_delay_replication_of_others() {
     cluster.create_topic("well", &[1, 2]);
     client.metadata_when(|metadata| metadata.topics.len() == 2).unwrap();
     for _ in 0..10 {
-        let produced = client.produce("well", 0, batch("all", 10, 100, BatchSpec::default()));
-        assert_eq!(produced.unwrap().error_code, 0);
+        client.append("well", 0, plain_batch("all", 10, 100));
     }
     cluster.until_same(1, 2, "well");
     assert_eq!(cluster.log(2, "spoilt"), b"");
@@ -404,9 +371,7 @@ fn a_consumer_is_not_sent_to_a_replica_that_lacks_its_listener() {
 fn a_consumer_reads_from_the_replica_in_its_rack() {
     let selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
     let cluster = Cluster::start(&[("replica.selector.class", selector)]);
-    cluster.create_topic("t", &[1, 2, 3]);
-    let mut client = cluster.client(1);
-    client.metadata_when(led_by(1)).unwrap();
+    let mut client = cluster.create_first_topic("t", &[1, 2, 3]);
     produce(&mut client, "t", "all", 10);
     cluster.until_same(1, 2, "t");
     // The preferred replica depends on `broker.rack` of each broker.

@@ -137,7 +137,7 @@ fn what_a_broker_has_tiered_is_restored_and_tiered_again() {
     );
     client.await_leaders().unwrap();
     for _ in 0..4 {
-        assert_eq!(client.produce("t", 0, plain(0, 300_000)).unwrap().error_code, 0);
+        client.append("t", 0, plain(0, 300_000));
     }
     wait_until(|| tiered_offset(&old).contains("t:0:5"));
     let written = read_all(&mut client, "t", 0).unwrap().batches;
@@ -217,13 +217,9 @@ fn the_source_must_be_clear_and_the_target_safe() {
     tier.restore(&broker, "", 1, "has no topics");
     tier.add(&[plain(0, 10), plain(2, 10)]);
     tier.restore(&broker, "--topic-id wrong", 1, &format!("t (id {})", tier.topic_id));
-    assert_eq!(
-        client.create_topic("t", 1, &[("retention.bytes", "1000000")]).unwrap(),
-        0
-    );
-    client.await_leaders().unwrap();
+    client.create_ready_topic("t", 1, &[("retention.bytes", "1000000")]);
     tier.restore(&broker, "", 1, "may delete restored records");
-    assert_eq!(client.produce("t", 0, plain(0, 11)).unwrap().error_code, 0);
+    client.append("t", 0, plain(0, 11));
     tier.restore(&broker, "", 1, "other records");
     tier.topic_id = Uuid([0xfb; 16]);
     tier.add(&[plain(8, 10)]);
@@ -240,8 +236,7 @@ fn the_source_must_be_clear_and_the_target_safe() {
 fn the_leader_accepts_only_batches_that_continue_its_log() {
     let (folder, broker, mut client) = single(&[]);
     let configs = [("retention.ms", "-1"), ("ottla.mirror.source", "restore")];
-    assert_eq!(client.create_topic("t", 1, &configs).unwrap(), 0);
-    client.await_leaders().unwrap();
+    client.create_ready_topic("t", 1, &configs);
     for (case, batches, expected) in [
         ("negative", vec![plain(-2, 10)], ErrorCode::InvalidRecord),
         (
@@ -276,8 +271,7 @@ fn the_leader_accepts_only_batches_that_continue_its_log() {
 #[test]
 fn an_ordinary_topic_takes_no_batches_with_their_own_offsets() {
     let (_folder, broker, mut client) = single(&[]);
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    client.create_ready_topic("t", 1, &[]);
     for sources in [vec![], vec!["restore".into()]] {
         let mut request = produce_request(-1, "t", 0, plain(1 << 31, 10));
         (request.ottla_is_restore, request.ottla_mirror_sources) = (true, sources);
@@ -319,11 +313,9 @@ fn a_restore_needs_cluster_action_write_and_alter_configs() {
 
 fn single(settings: &[(&str, &str)]) -> (TestFolder, Broker, Client) {
     let folder = TestFolder::make();
-    let start = settings
-        .iter()
-        .fold(Start::on(folder.path()), |start, (key, value)| start.set(key, value));
+    let start = Start::on(folder.path()).set_all(settings);
     let broker = start.start();
-    let client = Client::connect(broker.address()).unwrap();
+    let client = broker.client();
     (folder, broker, client)
 }
 

@@ -1,39 +1,21 @@
 //! Tests `rpk`, which is the same program under another name, as scripts call it.
 
 use crate::support::certificates::Authority;
-use crate::support::{Start, TestFolder, provider, users};
-use std::io::Write;
+use crate::support::tool::Ran;
+use crate::support::{Start, TestFolder, provider, tool, users};
 use std::os::unix::process::CommandExt;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-struct Said {
-    status: Option<i32>,
-    output: String,
-    errors: String,
-}
-
-fn rpk(words: &[&str], variables: &[(&str, &str)], input: &str) -> Said {
+fn rpk(words: &[&str], variables: &[(&str, &str)], input: &str) -> Ran {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
     command.arg0("rpk").args(words).envs(variables.iter().copied());
-    let pipes = command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
-    let mut child = pipes.spawn().unwrap();
-    // With wrong arguments the program exits before it reads its input.
-    let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
-    let ended = child.wait_with_output().unwrap();
-    Said {
-        status: ended.status.code(),
-        output: String::from_utf8(ended.stdout).unwrap(),
-        errors: String::from_utf8(ended.stderr).unwrap(),
-    }
+    tool::finish(command, input)
 }
 
 /// Runs a command that must succeed, and returns its output.
 fn done(words: &[&str], variables: &[(&str, &str)], input: &str) -> String {
     let said = rpk(words, variables, input);
-    assert_eq!(said.status, Some(0), "{words:?}: {}", said.errors);
+    assert_eq!(said.code, Some(0), "{words:?}: {}", said.errors);
     said.output
 }
 
@@ -86,7 +68,7 @@ fn rpk_accepts_credentials_from_old_and_new_flags_and_the_environment() {
 
     let wrong = [&list[..], &new, &["-X", "pass=other"]].concat();
     let said = rpk(&wrong, &[at], "");
-    assert_eq!(said.status, Some(1));
+    assert_eq!(said.code, Some(1));
     assert!(said.errors.contains("SASL_AUTHENTICATION_FAILED"), "{}", said.errors);
 }
 
@@ -105,7 +87,7 @@ fn rpk_trusts_only_brokers_signed_by_the_given_certificate_authority() {
     done(&["topic", "list", "--tls-enabled", "--tls-truststore", &ca], &[at], "");
     done(&["topic", "list"], &[at, ("RPK_TLS_CA", &ca)], "");
     let said = rpk(&["topic", "list", "-X", &format!("tls.ca={other}")], &[at], "");
-    assert_eq!(said.status, Some(1));
+    assert_eq!(said.code, Some(1));
     assert!(said.errors.contains("certificate"), "{}", said.errors);
 }
 
@@ -151,18 +133,18 @@ fn rpk_produces_and_consumes_records_in_the_given_format() {
         (&["topic", "consume"], "requires at least 1 arg"),
     ] {
         let said = rpk(words, &at, "a\n");
-        assert_eq!(said.status, Some(1), "{words:?}");
+        assert_eq!(said.code, Some(1), "{words:?}");
         assert!(said.errors.contains(reason), "{words:?}: {}", said.errors);
     }
     let said = rpk(&["topic", "create", "t", "u"], &at, "");
-    assert_eq!(said.status, Some(1));
+    assert_eq!(said.code, Some(1));
     assert!(
         said.output.contains("\nt      TOPIC_ALREADY_EXISTS: "),
         "{}",
         said.output
     );
     assert!(said.output.ends_with("\nu      OK\n"), "{}", said.output);
-    assert_eq!(rpk(&["topic", "delete", "-r"], &at, "").status, Some(1));
+    assert_eq!(rpk(&["topic", "delete", "-r"], &at, "").code, Some(1));
     assert_eq!(
         done(&["topic", "delete", "-r", "[tu]"], &at, "")
             .matches("  OK\n")
@@ -195,7 +177,7 @@ fn rpk_cluster_health_shows_what_the_admin_api_returns() {
             &[],
             "",
         );
-        assert_eq!(said.status, Some(status), "{told}: {}", said.errors);
+        assert_eq!(said.code, Some(status), "{told}: {}", said.errors);
         assert!(said.output.contains(line), "{}", said.output);
     }
 }
@@ -225,7 +207,7 @@ fn rpk_manages_users_through_the_admin_api() {
     assert_eq!(user(&["list"]).output, "USERNAME\na b\nc\n");
     assert_eq!(user(&["delete", "a b"]).output, "Deleted user \"a b\".\n");
     let refused = user(&["update", "c", "-p", "secret"]);
-    assert_eq!(refused.status, Some(1));
+    assert_eq!(refused.code, Some(1));
     assert!(
         refused.errors.contains("status 400: not this one"),
         "{}",
@@ -261,7 +243,7 @@ fn rpk_topic_describe_shows_the_requested_sections() {
                 1          1       0      [1]       0                 1\n";
     assert_eq!(partitions, format!("{summary}\nPARTITIONS\n==========\n{rows}"));
     let said = rpk(&["topic", "describe", "u"], &at, "");
-    assert_eq!(said.status, Some(1));
+    assert_eq!(said.code, Some(1));
     assert!(said.errors.contains("UNKNOWN_TOPIC_OR_PARTITION"), "{}", said.errors);
 }
 

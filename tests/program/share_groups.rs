@@ -2,7 +2,8 @@
 
 use crate::support::client::Client;
 use crate::support::cluster::Cluster;
-use crate::support::log::batch;
+use crate::support::groups::coordinator;
+use crate::support::log::plain_batch;
 use crate::support::waiting::{eventually, wait_for};
 use crate::support::{Start, TestFolder, tool};
 use ottla_messages::alter_share_group_offsets_request as alter;
@@ -11,8 +12,6 @@ use ottla_messages::describe_share_group_offsets_request::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
 };
 use ottla_messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponse;
-use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
-use ottla_messages::find_coordinator_response::FindCoordinatorResponse;
 use ottla_messages::share_acknowledge_request::ShareAcknowledgeRequest;
 use ottla_messages::share_acknowledge_response::ShareAcknowledgeResponse;
 use ottla_messages::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic, ShareFetchRequest};
@@ -21,7 +20,6 @@ use ottla_messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use ottla_messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
 use ottla_messages::writer::Records;
 use ottla_records::batch::batches;
-use ottla_records::build::BatchSpec;
 use ottla_types::Uuid;
 
 const ACCEPT: i8 = 1;
@@ -117,16 +115,6 @@ impl Consumer {
     }
 }
 
-/// The broker that coordinates the group.
-pub fn coordinator(client: &mut Client) -> i32 {
-    let request = FindCoordinatorRequest {
-        key: "g".into(),
-        ..Default::default()
-    };
-    let find = || client.call::<_, FindCoordinatorResponse>(3, &request).unwrap();
-    wait_for(find, |answer| answer.error_code == 0).node_id
-}
-
 /// Lets the group begin at offset 0. The client must be connected to its coordinator.
 fn rewind(client: &mut Client) {
     rewind_partition(client, 0);
@@ -151,13 +139,7 @@ fn rewind_partition(client: &mut Client, partition_index: i32) {
 }
 
 fn fill(client: &mut Client) {
-    assert_eq!(
-        client
-            .produce("t", 0, batch("job", 4, 20, BatchSpec::default()))
-            .unwrap()
-            .error_code,
-        0
-    );
+    client.append("t", 0, plain_batch("job", 4, 20));
 }
 
 #[test]
@@ -165,9 +147,8 @@ fn a_state_topic_with_one_replica_works_although_its_min_isr_is_higher() {
     let folder = TestFolder::make();
     let start = Start::on(folder.path()).set("share.coordinator.state.topic.min.isr", "2");
     let broker = start.start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &[]);
     fill(&mut client);
     coordinator(&mut client);
     rewind(&mut client);
@@ -186,13 +167,12 @@ fn acknowledgements_survive_the_pruning_of_their_log_and_a_kill() {
             .start()
     };
     let broker = start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &[]);
     fill(&mut client);
     coordinator(&mut client);
     rewind(&mut client);
-    let mut consumer = Consumer::new(Client::connect(broker.address()).unwrap(), "a");
+    let mut consumer = Consumer::new(broker.client(), "a");
     assert_eq!(consumer.fetch(), [(0, 3, 1)]);
     consumer.acknowledge(&[ACCEPT, RELEASE, ACCEPT]);
     let mut offset_for = |timestamp| client.offset_for("__share_group_state", 0, timestamp).unwrap().1;
@@ -201,7 +181,7 @@ fn acknowledgements_survive_the_pruning_of_their_log_and_a_kill() {
     broker.kill();
 
     let broker = start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     client.await_leaders().unwrap();
     assert_eq!(Consumer::new(client, "b").fetch(), [(1, 1, 2), (3, 3, 1)]);
 }
@@ -211,15 +191,14 @@ fn a_reset_takes_effect_although_an_earlier_consumer_is_still_connected() {
     let folder = TestFolder::make();
     let start = Start::on(folder.path()).set("share.coordinator.state.topic.num.partitions", "1");
     let broker = start.start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &[]);
     fill(&mut client);
     coordinator(&mut client);
     let mut consumers = Vec::new();
     for member in ["a", "b"] {
         rewind(&mut client);
-        let mut consumer = Consumer::new(Client::connect(broker.address()).unwrap(), member);
+        let mut consumer = Consumer::new(broker.client(), member);
         assert_eq!(consumer.fetch(), [(0, 3, 1)]);
         consumer.acknowledge(&[RELEASE, ACCEPT, ACCEPT, ACCEPT]);
         consumers.push(consumer);
@@ -229,9 +208,8 @@ fn a_reset_takes_effect_although_an_earlier_consumer_is_still_connected() {
 #[test]
 fn metrics_count_the_acknowledged_records_by_type() {
     let watched = crate::monitoring::start();
-    let mut client = Client::connect(watched.broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = watched.broker.client();
+    client.create_ready_topic("t", 1, &[]);
     fill(&mut client);
     coordinator(&mut client);
     rewind(&mut client);
@@ -249,15 +227,14 @@ fn a_new_group_of_the_same_name_gets_the_records_that_a_deleted_one_has_accepted
     let folder = TestFolder::make();
     let start = Start::on(folder.path()).set("share.coordinator.state.topic.num.partitions", "1");
     let broker = start.start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &[]);
     fill(&mut client);
     coordinator(&mut client);
     let mut consumers = Vec::new();
     for member in ["a", "b"] {
         rewind(&mut client);
-        let mut consumer = Consumer::new(Client::connect(broker.address()).unwrap(), member);
+        let mut consumer = Consumer::new(broker.client(), member);
         assert_eq!(consumer.fetch(), [(0, 3, 1)]);
         consumer.acknowledge(&[RELEASE, ACCEPT, ACCEPT, ACCEPT]);
         consumers.push(consumer);
@@ -321,13 +298,12 @@ fn a_group_that_begins_at_the_end_keeps_that_offset_although_it_has_acknowledged
     let folder = TestFolder::make();
     let start = || Start::on(folder.path()).start();
     let broker = start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &[]);
     fill(&mut client);
     coordinator(&mut client);
     join(&mut client);
-    let mut consumer = Consumer::new(Client::connect(broker.address()).unwrap(), "a");
+    let mut consumer = Consumer::new(broker.client(), "a");
     consumer.max_wait_ms = 10;
     // The share partition may still be loading, and would then begin after these records.
     let first = loop {
@@ -341,7 +317,7 @@ fn a_group_that_begins_at_the_end_keeps_that_offset_although_it_has_acknowledged
     broker.kill();
 
     let broker = start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     client.await_leaders().unwrap();
     assert_eq!(Consumer::new(client, "b").fetch()[0].0, first);
 }
@@ -363,7 +339,7 @@ fn a_request_for_too_many_partitions_is_refused() {
         }],
         ..Default::default()
     };
-    let answer: ShareFetchResponse = Client::connect(broker.address()).unwrap().call(2, &request).unwrap();
+    let answer: ShareFetchResponse = broker.client().call(2, &request).unwrap();
     assert_eq!((answer.error_code, answer.responses.len()), (42, 0));
 }
 
@@ -408,16 +384,15 @@ fn records_that_a_group_gives_up_are_copied_to_a_dead_letter_topic_that_is_creat
     let folder = TestFolder::make();
     let start = Start::on(folder.path()).set("errors.deadletterqueue.auto.create.topics.enable", "true");
     let broker = start.start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     switch_dead_letters_on(&mut client, broker.port);
     let copies = "errors.deadletterqueue.copy.record.enable";
     assert_eq!(client.set_config(GROUP, "g", copies, "true").unwrap(), 0);
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    client.create_ready_topic("t", 1, &[]);
     fill(&mut client);
     coordinator(&mut client);
     rewind(&mut client);
-    let mut consumer = Consumer::new(Client::connect(broker.address()).unwrap(), "a");
+    let mut consumer = Consumer::new(broker.client(), "a");
     assert_eq!(consumer.fetch(), [(0, 3, 1)]);
     consumer.acknowledge(&[RELEASE, ACCEPT, REJECT, ACCEPT]);
     let rejected = "true t 0 2 g 1 Offset rejected by client.";
@@ -487,14 +462,11 @@ fn expect_partitions_to_take_turns(in_between: impl Fn(&mut Client, ShareFetchRe
     let broker = Start::on(folder.path())
         .set("share.coordinator.state.topic.num.partitions", "1")
         .start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 2, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 2, &[]);
     coordinator(&mut client);
     for index in 0..2 {
-        client
-            .produce("t", index, batch("job", 500, 5, BatchSpec::default()))
-            .unwrap();
+        client.produce("t", index, plain_batch("job", 500, 5)).unwrap();
         rewind_partition(&mut client, index);
     }
     let Consumer {
@@ -533,13 +505,12 @@ fn expect_partitions_to_take_turns(in_between: impl Fn(&mut Client, ShareFetchRe
 fn a_partition_that_is_idle_in_a_share_session_delivers_released_and_new_records() {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
-    let connect = || Client::connect(broker.address()).unwrap();
+    let connect = || broker.client();
     let mut client = connect();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    client.create_ready_topic("t", 1, &[]);
     coordinator(&mut client);
     rewind(&mut client);
-    let mut produce = || client.produce("t", 0, batch("one", 1, 10, BatchSpec::default()));
+    let mut produce = || client.produce("t", 0, plain_batch("one", 1, 10));
     produce().unwrap();
     let (mut first, mut second) = (Consumer::new(connect(), "a"), Consumer::new(connect(), "b"));
     assert_eq!(first.fetch(), [(0, 0, 1)]);

@@ -1,7 +1,6 @@
 //! If the configuration makes a start impossible, the program exits with status 1 and one line that names the problem.
 //! Minor problems cause only a warning.
 
-use crate::support::client::Client;
 use crate::support::waiting::wait_for;
 use crate::support::{Start, TestFolder};
 use std::fs;
@@ -52,11 +51,7 @@ fn a_node_with_a_file_refuses_an_empty_log_dir_and_names_a_command_that_formats_
         assert!(pasted.status.success(), "{pasted:?}");
         let cluster_id = |start: Start| {
             let broker = start.start();
-            Client::connect(broker.address())
-                .unwrap()
-                .metadata()
-                .unwrap()
-                .cluster_id
+            broker.client().metadata().unwrap().cluster_id
         };
         let first = cluster_id(start());
         assert_eq!(cluster_id(start().argument("--format")), first, "the data is kept");
@@ -111,9 +106,7 @@ fn a_command_line_that_makes_no_sense_is_refused() {
         (vec![&bad], vec![&bad, "line 2"]),
     ] {
         let case = arguments.join(" ");
-        let start = arguments
-            .iter()
-            .fold(Start::bare(), |start, argument| start.argument(argument));
+        let start = Start::bare().arguments(&arguments);
         names(&case, &refusal(&case, &start.run()), &words);
     }
 }
@@ -122,7 +115,7 @@ fn a_command_line_that_makes_no_sense_is_refused() {
 fn an_unknown_config_key_causes_only_a_warning() {
     let folder = TestFolder::make();
     let broker = Start::on(&folder.join("data")).set("colour.of.the.sky", "blue").start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     assert!(client.metadata().is_ok());
     let (clean, said) = broker.stop();
     assert!(clean, "{said}");
@@ -152,7 +145,7 @@ fn a_log_dir_in_use_by_another_process_is_refused() {
         &refusal("locked", &output),
         &["log.dirs", &data.display().to_string(), "process"],
     );
-    let mut client = Client::connect(first.address()).unwrap();
+    let mut client = first.client();
     assert!(client.metadata().is_ok(), "the first goes on");
     first.kill();
     // The operating system releases the lock when the process dies.
@@ -250,14 +243,14 @@ fn a_broker_starts_with_a_warning_if_one_of_several_log_dirs_fails() {
     let (one, two) = (folder.join("one"), folder.join("two"));
     let start = || Start::on(&one).set("log.dirs", &both(&one, &two));
     let broker = start().start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     assert_eq!(client.create_topic("spread", 4, &[]).unwrap(), 0);
     await_folders("spread-", &[&one, &two], 4);
     assert!(broker.stop().0);
     fs::rename(&two, folder.join("away")).unwrap();
     fs::write(&two, "a file").unwrap();
     let broker = start().start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let metadata = client.metadata_when(|metadata| {
         let partitions = &metadata.topics[0].partitions;
         partitions.iter().filter(|partition| partition.leader_id == 1).count() == 2
@@ -269,7 +262,7 @@ fn a_broker_starts_with_a_warning_if_one_of_several_log_dirs_fails() {
     fs::remove_file(&two).unwrap();
     fs::rename(folder.join("away"), &two).unwrap();
     let broker = start().start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let metadata = client.await_leaders().unwrap();
     assert_eq!(
         metadata.topics[0].partitions.len(),
@@ -317,7 +310,7 @@ fn config_providers_read_files_folders_and_the_environment() {
         .set("log.segment.bytes", &format!("${{file:{path}/secrets.properties:a.b}}"))
         .set("log.flush.interval.messages", &format!("${{dir:{path}:messages}}"))
         .start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
     for (key, value) in [
         ("max.message.bytes", "200000"),

@@ -1,8 +1,8 @@
 //! Streams groups on real brokers. Apache Kafka's own tests of them run in `compat/kafka-tests`.
 
-use crate::share_groups::coordinator;
 use crate::support::client::Client;
 use crate::support::cluster::Cluster;
+use crate::support::groups::coordinator;
 use crate::support::waiting::{eventually, wait_for};
 use crate::support::{Start, TestFolder, tool};
 use ottla_messages::streams_group_heartbeat_request::{
@@ -86,7 +86,7 @@ fn a_broker_has_the_controller_create_internal_topics_and_tells_why_one_failed()
 fn a_group_keeps_its_members_while_the_feature_is_switched_off_and_on() {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).set(NO_DELAY.0, NO_DELAY.1).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     assert_eq!(client.create_topic("t", 2, &[]).unwrap(), 0);
     coordinator(&mut client);
     let joined = repeat(&mut client, &join(Vec::new()), has_tasks);
@@ -123,7 +123,7 @@ fn a_heartbeat_of_more_than_a_mebibyte_is_refused() {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
     let stores = (0..40_000).map(|number| changelog(&format!("g-{number}-changelog"), "compact"));
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let response: Response = client.call(0, &join(stores.collect())).unwrap();
     assert_eq!(response.error_code, ErrorCode::InvalidRequest.code(), "{response:?}");
 }

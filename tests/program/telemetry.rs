@@ -56,7 +56,7 @@ fn subscribed_metrics_are_shown_to_prometheus_and_sent_to_the_collector() {
     let url = format!("http://{}/v1/metrics", collector.local_addr().unwrap());
     let start = Start::on(folder.path()).set("ottla.telemetry.otlp.endpoint", &url);
     let broker = start.set("ottla.http.listener", &http).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     assert!(is_advertised(&mut client));
     assert_eq!(
         client
@@ -95,7 +95,7 @@ fn metrics_that_are_too_large_when_decompressed_are_refused() {
     let http = free_address();
     let start = Start::on(folder.path()).set("telemetry.max.bytes", "1000");
     let broker = start.set("ottla.http.listener", &http).start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     assert_eq!(push(&mut client, &gauge("m", 1.0).repeat(10)), 0);
     assert_eq!(push(&mut client, &gauge("m", 1.0).repeat(100)), INVALID_RECORD);
 }
@@ -104,5 +104,5 @@ fn metrics_that_are_too_large_when_decompressed_are_refused() {
 fn without_an_exporter_clients_are_not_invited_to_push() {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
-    assert!(!is_advertised(&mut Client::connect(broker.address()).unwrap()));
+    assert!(!is_advertised(&mut broker.client()));
 }

@@ -2,10 +2,9 @@
 
 use crate::support::client::{BROKER, Client};
 use crate::support::cluster::{Cluster, reassign};
-use crate::support::log::batch;
+use crate::support::log::plain_batch;
 use crate::support::waiting::{Deadline, TIMEOUT};
 use ottla_messages::metadata_response::MetadataResponse;
-use ottla_records::build::BatchSpec;
 use std::time::{Duration, Instant};
 
 const RATES: [&str; 2] = [
@@ -25,8 +24,7 @@ const SMALL_FETCHES: (&str, &str) = ("replica.fetch.max.bytes", "50000");
 const LONG_MEMORY: (&str, &str) = ("replication.quota.window.num", "1000000");
 
 fn write(client: &mut Client, topic: &str) {
-    let answer = client.produce(topic, 0, batch("r", 1, PIECE, BatchSpec::default()));
-    assert_eq!(answer.unwrap().error_code, 0, "{topic}");
+    client.append(topic, 0, plain_batch("r", 1, PIECE));
 }
 
 /// Creates topics with records that only broker 1 has.

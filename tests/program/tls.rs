@@ -3,17 +3,14 @@
 
 use crate::support::certificates::{Authority, Identity, connect, connect_as, connect_by, connect_in, known};
 use crate::support::client::{BROKER, Client, frame};
-use crate::support::log::batch;
+use crate::support::log::plain_batch;
 use crate::support::waiting::wait_for;
 use crate::support::{Broker, Start, TestFolder, roles};
 use ottla_messages::metadata_request::MetadataRequest;
 use ottla_messages::metadata_response::MetadataResponse;
-use ottla_messages::sasl_authenticate_request::SaslAuthenticateRequest;
-use ottla_messages::sasl_authenticate_response::SaslAuthenticateResponse;
 use ottla_messages::sasl_handshake_request::SaslHandshakeRequest;
 use ottla_messages::sasl_handshake_response::SaslHandshakeResponse;
 use ottla_messages::writer::Records;
-use ottla_records::build::BatchSpec;
 use ottla_tls::{ClientAuth, ListenerTls, Rules, Store, Stores, TlsSettings};
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::kx_group;
@@ -59,10 +56,9 @@ fn records_of_any_size_can_be_written_and_read_over_tls() {
     let world = World::new();
     let broker = world.broker(&world.own()).start();
     let mut client = connect(broker.port, &world.authority, None).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    client.create_ready_topic("t", 1, &[]);
     for (offset, size) in (0..).zip([1, 5_000, 16_384, 20_000, 70_000, 300_000, 900_000]) {
-        let records = batch("record", 1, size, BatchSpec::default());
+        let records = plain_batch("record", 1, size);
         let written = client.produce("t", 0, records.clone()).unwrap();
         assert_eq!((written.error_code, written.base_offset), (0, offset), "{size}");
         let Some(Records::Bytes(read)) = client.fetch("t", 0, offset).unwrap().records else {
@@ -116,7 +112,7 @@ fn nonces(mut read: &[u8]) -> Vec<[u8; 8]> {
 fn every_cipher_suite_returns_the_same_records_and_repeats_no_nonce() {
     let world = World::new();
     let broker = world.broker(&world.own()).start();
-    let records = batch("record", 1, 300_000, BatchSpec::default());
+    let records = plain_batch("record", 1, 300_000);
     let suites = ottla_tls::provider().cipher_suites;
     // The broker's key is not an RSA key.
     let suites = suites.iter().filter(|suite| !format!("{suite:?}").contains("RSA"));
@@ -136,8 +132,7 @@ fn every_cipher_suite_returns_the_same_records_and_repeats_no_nonce() {
             next: 1,
         };
         if offset == 0 {
-            assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-            client.await_leaders().unwrap();
+            client.create_ready_topic("t", 1, &[]);
         }
         assert_eq!(
             client.produce("t", 0, records.clone()).unwrap().error_code,
@@ -364,16 +359,8 @@ fn sasl_ssl_clients_need_no_matching_principal_mapping_rule() {
         .start();
     let bob = world.authority.sign("bob", &[]);
     let mut client = connect(broker.port, &world.authority, Some(&bob)).unwrap();
-    let mechanism = SaslHandshakeRequest {
-        mechanism: "PLAIN".into(),
-    };
-    let answer: SaslHandshakeResponse = client.call(1, &mechanism).unwrap();
-    assert_eq!(answer.error_code, 0);
-    let token = SaslAuthenticateRequest {
-        auth_bytes: bytes::Bytes::from_static(b"\0a\0a"),
-    };
-    let answer: SaslAuthenticateResponse = client.call(2, &token).unwrap();
-    assert_eq!(answer.error_code, 0);
+    client.handshake("PLAIN");
+    assert_eq!(client.authenticate("\0a\0a").error_code, 0);
     client.metadata().unwrap();
 }
 
@@ -381,10 +368,10 @@ fn sasl_ssl_clients_need_no_matching_principal_mapping_rule() {
 fn silent_and_plain_text_connections_delay_no_tls_client() {
     let world = World::new();
     let broker = world.broker(&world.own()).start();
-    let silent: Vec<Client> = (0..50).map(|_| Client::connect(broker.address()).unwrap()).collect();
-    let mut plain = Client::connect(broker.address()).unwrap();
+    let silent: Vec<Client> = (0..50).map(|_| broker.client()).collect();
+    let mut plain = broker.client();
     assert!(plain.metadata().is_err());
-    let mut half = Client::connect(broker.address()).unwrap();
+    let mut half = broker.client();
     half.stream.write_all(&[0x16, 3, 1, 0x40, 0, 1, 0, 0x3f]).unwrap();
     assert!(world.check_accepts(&broker, None));
     drop((silent, half));

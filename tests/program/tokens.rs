@@ -1,14 +1,12 @@
 //! Delegation tokens: a client with a token logs in as its owner until the token expires.
 
 use crate::support::client::Client;
-use crate::support::{Broker, Start, TestFolder};
+use crate::support::{Broker, Start, TestFolder, users};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use ottla_decisions::auth::sasl;
 use ottla_decisions::auth::scram::Mechanism;
-use ottla_messages::alter_user_scram_credentials_request::{
-    AlterUserScramCredentialsRequest, ScramCredentialDeletion, ScramCredentialUpsertion,
-};
+use ottla_messages::alter_user_scram_credentials_request::{AlterUserScramCredentialsRequest, ScramCredentialDeletion};
 use ottla_messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResponse;
 use ottla_messages::create_delegation_token_request::CreateDelegationTokenRequest;
 use ottla_messages::create_delegation_token_response::CreateDelegationTokenResponse;
@@ -16,10 +14,6 @@ use ottla_messages::describe_delegation_token_request::DescribeDelegationTokenRe
 use ottla_messages::describe_delegation_token_response::DescribeDelegationTokenResponse;
 use ottla_messages::expire_delegation_token_request::ExpireDelegationTokenRequest;
 use ottla_messages::expire_delegation_token_response::ExpireDelegationTokenResponse;
-use ottla_messages::sasl_authenticate_request::SaslAuthenticateRequest;
-use ottla_messages::sasl_authenticate_response::SaslAuthenticateResponse;
-use ottla_messages::sasl_handshake_request::SaslHandshakeRequest;
-use ottla_messages::sasl_handshake_response::SaslHandshakeResponse;
 
 const NOT_ALLOWED: i16 = 64;
 const USERS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"alice\" password=\"secret\" \
@@ -40,31 +34,9 @@ fn start(folder: &TestFolder) -> Broker {
 
 /// Logs in. Returns the client and the session lifetime, or `None` if the login fails.
 fn prove(broker: &Broker, mechanism: &str, login: sasl::Client) -> Option<(Client, i64)> {
-    let mut client = Client::connect(broker.address()).unwrap();
-    let lifetime = log_in(&mut client, mechanism, login)?;
+    let mut client = broker.client();
+    let lifetime = client.log_in(mechanism, login)?;
     Some((client, lifetime))
-}
-
-fn log_in(client: &mut Client, mechanism: &str, mut login: sasl::Client) -> Option<i64> {
-    let request = SaslHandshakeRequest {
-        mechanism: mechanism.into(),
-    };
-    let answer: SaslHandshakeResponse = client.call(1, &request).unwrap();
-    assert_eq!(answer.error_code, 0);
-    let mut token = Some(login.begin());
-    let mut lifetime = 0;
-    while let Some(auth_bytes) = token {
-        let request = SaslAuthenticateRequest {
-            auth_bytes: auth_bytes.into(),
-        };
-        let answer: SaslAuthenticateResponse = client.call(2, &request).unwrap();
-        if answer.error_code != 0 {
-            return None;
-        }
-        lifetime = answer.session_lifetime_ms;
-        token = login.step(&answer.auth_bytes).unwrap();
-    }
-    Some(lifetime)
 }
 
 fn alice(broker: &Broker) -> Client {
@@ -129,26 +101,13 @@ fn a_delegation_token_can_be_used_until_it_is_revoked() {
     assert!(by_token(&broker, "SCRAM-SHA-256", &token.token_id, &token.hmac).is_none());
 }
 
-/// A SCRAM credential with the password "secret".
-fn credential(user: &str) -> ScramCredentialUpsertion {
-    let hash = Mechanism::Sha256;
-    let salt = b"salt".to_vec();
-    ScramCredentialUpsertion {
-        name: user.into(),
-        mechanism: hash as i8,
-        iterations: 4096,
-        salted_password: hash.salted_password("secret", &salt, 4096).into(),
-        salt: salt.into(),
-    }
-}
-
 #[test]
 fn tokens_can_be_created_after_reauthentication_with_a_password() {
     let folder = TestFolder::make();
     let broker = start(&folder);
     let mut alice = alice(&broker);
     let request = AlterUserScramCredentialsRequest {
-        upsertions: vec![credential("alice")],
+        upsertions: vec![users::credential("alice", "secret")],
         deletions: Vec::new(),
     };
     let answer: AlterUserScramCredentialsResponse = alice.call(0, &request).unwrap();
@@ -158,7 +117,7 @@ fn tokens_can_be_created_after_reauthentication_with_a_password() {
     let (mut holder, _) = by_token(&broker, hash.name(), &token.token_id, &token.hmac).unwrap();
     assert_eq!(make(&mut holder, -1).error_code, NOT_ALLOWED);
     let login = sasl::Client::scram(hash, "alice", "secret", "nonce".to_owned());
-    log_in(&mut holder, hash.name(), login).unwrap();
+    holder.log_in(hash.name(), login).unwrap();
     assert_eq!(make(&mut holder, -1).error_code, 0);
 }
 
@@ -169,7 +128,7 @@ fn a_connection_outlives_the_removal_of_its_password_or_token() {
     let broker = start(&folder);
     let mut alice = alice(&broker);
     let hash = Mechanism::Sha256;
-    let created = credential("carol");
+    let created = users::credential("carol", "secret");
     let removed = ScramCredentialDeletion {
         name: "carol".into(),
         mechanism: hash as i8,

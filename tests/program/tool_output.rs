@@ -1,10 +1,9 @@
 //! Output that Kafka's tools do not have: `--output json`, and progress on a terminal.
 
 use crate::support::cluster::Cluster;
-use crate::support::log::batch;
+use crate::support::log::plain_batch;
 use crate::support::terminal::Terminal;
 use crate::support::{Broker, Start, TestFolder, tool};
-use ottla_records::build::BatchSpec;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read};
 use std::process::Stdio;
@@ -149,12 +148,9 @@ fn a_reassignment_shows_progress_on_a_terminal_and_can_be_awaited() {
     let cluster = Cluster::start(&[("replica.fetch.max.bytes", "250000")]);
     let folder = TestFolder::make();
     cluster.create_topic("t", &[1]);
-    let records = batch("record", 1, 200_000, BatchSpec::default());
+    let records = plain_batch("record", 1, 200_000);
     for _ in 0..5 {
-        assert_eq!(
-            cluster.client(1).produce("t", 0, records.clone()).unwrap().error_code,
-            0
-        );
+        cluster.client(1).append("t", 0, records.clone());
     }
     let plan = folder.join("plan.json");
     std::fs::write(

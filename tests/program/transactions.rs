@@ -2,12 +2,13 @@
 
 use crate::support::client::{Client, produce_request};
 use crate::support::cluster::{Cluster, led_by};
+use crate::support::groups::offset_fetch_request;
 use crate::support::log::{batch, numbered, read_committed};
 use crate::support::transactional::{Producer, until_ready};
 use crate::support::waiting::{wait_for_value, wait_until};
 use crate::support::{Start, TestFolder};
 use ottla_messages::metadata_response::MetadataResponse;
-use ottla_messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
+use ottla_messages::offset_fetch_request::OffsetFetchRequest;
 use ottla_messages::offset_fetch_response::OffsetFetchResponse;
 use ottla_messages::produce_request::ProduceRequest;
 use ottla_messages::produce_response::ProduceResponse;
@@ -53,9 +54,8 @@ fn a_marker_ends_a_transaction_and_may_be_repeated() {
         // The test writes markers itself, so no coordinator knows this producer.
         .set("transaction.partition.verification.enable", "false")
         .start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 2, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 2, &[]);
     for index in 0..2 {
         assert_eq!(client.offset_for("t", index, -1).unwrap(), (0, 0));
     }
@@ -88,9 +88,8 @@ fn a_marker_ends_a_transaction_and_may_be_repeated() {
 fn no_more_markers_are_written_once_their_coordinator_may_have_given_up() {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).set("request.timeout.ms", "0").start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 2, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 2, &[]);
     assert_eq!(end(&mut client, (3, 5), 0), [0, REQUEST_TIMED_OUT, REQUEST_TIMED_OUT]);
     assert_eq!(client.offset_for("t", 1, -1).unwrap(), (0, 0));
 }
@@ -99,9 +98,8 @@ fn no_more_markers_are_written_once_their_coordinator_may_have_given_up() {
 fn write_txn_markers_returns_one_row_per_producer() {
     let folder = TestFolder::make();
     let broker = Start::on(&folder.join("data")).start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 2, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 2, &[]);
     let marker = |indexes: &[i32]| WritableTxnMarker {
         producer_id: 7,
         producer_epoch: 3,
@@ -125,9 +123,8 @@ fn write_txn_markers_returns_one_row_per_producer() {
 fn transactional_records_are_accepted_only_within_their_transaction() {
     let folder = TestFolder::make();
     let broker = Start::on(&folder.join("data")).start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 3, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 3, &[]);
     let mut nobody = Producer::of("x", (7, 0));
     assert_eq!(
         nobody.send(&mut client, 9, "t", 0).0,
@@ -160,9 +157,8 @@ fn transactional_records_are_accepted_only_within_their_transaction() {
 fn read_committed_returns_committed_records_but_no_aborted_ones() {
     let folder = TestFolder::make();
     let broker = Start::on(&folder.join("data")).start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &[]);
     for (version, ending) in [(11, 3), (12, 5)] {
         let mut producer = Producer::begin(&mut client, "a");
         for committed in [true, false] {
@@ -183,12 +179,11 @@ fn read_committed_returns_committed_records_but_no_aborted_ones() {
 fn a_waiting_read_committed_fetch_is_answered_when_the_transaction_ends() {
     let folder = TestFolder::make();
     let broker = Start::on(&folder.join("data")).start();
-    let mut client = Client::connect(broker.address()).unwrap();
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
-    client.await_leaders().unwrap();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &[]);
     let mut producer = Producer::begin(&mut client, "a");
     assert_eq!(producer.send(&mut client, 12, "t", 0), (0, 0));
-    let mut waiting = Client::connect(broker.address()).unwrap();
+    let mut waiting = broker.client();
     // Waits longer than all timeouts of this test.
     let reader = std::thread::spawn(move || waiting.await_committed("t", 0, 0, i32::MAX));
     for sent in 1..20 {
@@ -202,13 +197,8 @@ fn a_waiting_read_committed_fetch_is_answered_when_the_transaction_ends() {
 /// Error code and committed offset of the group `g`.
 fn committed(client: &mut Client, require_stable: bool) -> (i16, i64) {
     let request = OffsetFetchRequest {
-        group_id: "g".into(),
-        topics: Some(vec![OffsetFetchRequestTopic {
-            name: "t".into(),
-            partition_indexes: vec![0],
-        }]),
         require_stable,
-        ..Default::default()
+        ..offset_fetch_request(vec![0])
     };
     let (code, offset) = until_ready(|| {
         let answer: OffsetFetchResponse = client.call(7, &request).unwrap();
@@ -225,7 +215,7 @@ fn offsets_of_an_open_transaction_stay_pending_after_a_crash() {
     let folder = TestFolder::make();
     let start = || Start::on(&folder.join("data")).start();
     let mut broker = start();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     for topic in ["t", "__consumer_offsets"] {
         assert_eq!(client.create_topic(topic, 1, &[]).unwrap(), 0);
     }
@@ -240,7 +230,7 @@ fn offsets_of_an_open_transaction_stay_pending_after_a_crash() {
             if round == "running" {
                 broker.kill();
                 broker = start();
-                client = Client::connect(broker.address()).unwrap();
+                client = broker.client();
             }
         }
         assert_eq!(producer.end(&mut client, 5, is_committed), 0);

@@ -1,6 +1,5 @@
 //! The warning about a client that uses an unsupported version of an API.
 
-use crate::support::client::Client;
 use crate::support::{Start, TestFolder};
 use std::io::Write;
 
@@ -11,7 +10,7 @@ fn an_unsupported_version_is_logged_once_with_client_and_remedy() {
     let is_answered = |key: u8, version: u8, id: &str| {
         let length = id.len() as u8;
         let header = [0, 0, 0, 10 + length, 0, key, 0, version, 0, 0, 0, 1, 0, length];
-        let mut client = Client::connect(broker.address()).unwrap();
+        let mut client = broker.client();
         client.stream.write_all(&[&header, id.as_bytes()].concat()).unwrap();
         client.read_frame().is_ok()
     };

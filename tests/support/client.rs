@@ -2,6 +2,7 @@
 
 use crate::support::waiting::{Deadline, TIMEOUT};
 use bytes::Bytes;
+use ottla_messages::alter_client_quotas_request::AlterClientQuotasRequest;
 use ottla_messages::alter_replica_log_dirs_request::AlterReplicaLogDirsRequest;
 use ottla_messages::alter_replica_log_dirs_response::AlterReplicaLogDirsResponse;
 use ottla_messages::create_topics_request::CreateTopicsRequest;
@@ -28,9 +29,10 @@ use ottla_messages::request_header::RequestHeader;
 use ottla_messages::wire::Reader;
 use ottla_messages::writer::{Records, Writer};
 use ottla_messages::{
-    Message, alter_replica_log_dirs_request as relocate, create_topics_request as create,
-    delete_records_request as delete_records, describe_configs_request as describe, fetch_request as fetch,
-    incremental_alter_configs_request as alter, list_offsets_request as list, produce_request as produce,
+    Message, alter_client_quotas_request as quotas, alter_replica_log_dirs_request as relocate,
+    create_topics_request as create, delete_records_request as delete_records, describe_configs_request as describe,
+    fetch_request as fetch, incremental_alter_configs_request as alter, list_offsets_request as list,
+    produce_request as produce,
 };
 use ottla_types::protocol::header::API_VERSIONS;
 use std::io;
@@ -84,6 +86,66 @@ pub fn fetch_request(topic: &str, partition: i32, offset: i64) -> FetchRequest {
         max_bytes: 1 << 20,
         topics: vec![topic],
         ..FetchRequest::default()
+    }
+}
+
+pub fn create_request(topics: impl IntoIterator<Item = create::CreatableTopic>) -> CreateTopicsRequest {
+    CreateTopicsRequest {
+        topics: Vec::from_iter(topics),
+        ..CreateTopicsRequest::default()
+    }
+}
+
+/// For either number, -1 stands for the broker's default.
+pub fn new_topic(name: &str, num_partitions: i32, replication_factor: i16) -> create::CreatableTopic {
+    create::CreatableTopic {
+        name: name.into(),
+        num_partitions,
+        replication_factor,
+        ..create::CreatableTopic::default()
+    }
+}
+
+/// A topic whose partitions all have these replicas.
+pub fn assigned_topic(name: &str, partitions: i32, replicas: &[i32]) -> create::CreatableTopic {
+    let assignment = |partition_index| create::CreatableReplicaAssignment {
+        partition_index,
+        broker_ids: replicas.to_vec(),
+    };
+    create::CreatableTopic {
+        assignments: (0..partitions).map(assignment).collect(),
+        ..new_topic(name, -1, -1)
+    }
+}
+
+pub fn delete_request(topic: &str, partition: i32, before: i64, timeout_ms: i32) -> DeleteRecordsRequest {
+    let partition = delete_records::DeleteRecordsPartition {
+        partition_index: partition,
+        offset: before,
+        ottla_accepted_loss: None,
+    };
+    let topics = vec![delete_records::DeleteRecordsTopic {
+        name: topic.into(),
+        ottla_mirror_source: None,
+        partitions: vec![partition],
+    }];
+    DeleteRecordsRequest { topics, timeout_ms }
+}
+
+/// Sets a quota of one entity, or without a name the default for its kind.
+pub fn quota_request(kind: &str, name: Option<&str>, key: &str, value: f64) -> AlterClientQuotasRequest {
+    let entity = vec![quotas::EntityData {
+        entity_type: kind.into(),
+        entity_name: name.map(Into::into),
+    }];
+    let ops = vec![quotas::OpData {
+        key: key.into(),
+        value,
+        remove: false,
+    }];
+    AlterClientQuotasRequest {
+        entries: vec![quotas::EntryData { entity, ops }],
+        validate_only: false,
     }
 }
 
@@ -176,6 +238,13 @@ impl<S: Read + Write> Client<S> {
         last.unwrap_or_else(|last| Err(io::Error::other(format!("never as expected: {last:?}"))))
     }
 
+    /// Creates a topic, which must succeed, and waits for its leaders.
+    #[track_caller]
+    pub fn create_ready_topic(&mut self, name: &str, partitions: i32, configs: &[(&str, &str)]) {
+        assert_eq!(self.create_topic(name, partitions, configs).unwrap(), 0, "{name}");
+        self.await_leaders().unwrap();
+    }
+
     /// Creates a topic and returns its error code.
     pub fn create_topic(&mut self, name: &str, partitions: i32, configs: &[(&str, &str)]) -> io::Result<i16> {
         let configs = configs.iter().map(|(name, value)| create::CreatableTopicConfig {
@@ -183,17 +252,10 @@ impl<S: Read + Write> Client<S> {
             value: Some((*value).into()),
         });
         let topic = create::CreatableTopic {
-            name: name.into(),
-            num_partitions: partitions,
-            replication_factor: 1,
-            assignments: Vec::new(),
             configs: configs.collect(),
+            ..new_topic(name, partitions, 1)
         };
-        let request = CreateTopicsRequest {
-            topics: vec![topic],
-            ..CreateTopicsRequest::default()
-        };
-        let answer: CreateTopicsResponse = self.call(6, &request)?;
+        let answer: CreateTopicsResponse = self.call(6, &create_request([topic]))?;
         Ok(answer.topics.first().map_or(-1, |topic| topic.error_code))
     }
 
@@ -256,6 +318,13 @@ impl<S: Read + Write> Client<S> {
             0 => Ok((answer.producer_id, answer.producer_epoch)),
             code => Err(io::Error::other(format!("InitProducerId: error {code}"))),
         }
+    }
+
+    /// Produces one batch, which must succeed.
+    #[track_caller]
+    pub fn append(&mut self, topic: &str, partition: i32, records: Bytes) {
+        let answer = self.produce(topic, partition, records).unwrap();
+        assert_eq!(answer.error_code, 0, "{topic}: {answer:?}");
     }
 
     pub fn produce(&mut self, topic: &str, partition: i32, records: Bytes) -> io::Result<PartitionProduceResponse> {
@@ -380,20 +449,7 @@ impl<S: Read + Write> Client<S> {
 
     /// Deletes records below `before`. Returns the new log start offset or the error code.
     pub fn delete_records(&mut self, topic: &str, partition: i32, before: i64) -> io::Result<Result<i64, i16>> {
-        let partition = delete_records::DeleteRecordsPartition {
-            partition_index: partition,
-            offset: before,
-            ottla_accepted_loss: None,
-        };
-        let topic = delete_records::DeleteRecordsTopic {
-            name: topic.into(),
-            ottla_mirror_source: None,
-            partitions: vec![partition],
-        };
-        let request = DeleteRecordsRequest {
-            topics: vec![topic],
-            timeout_ms: 10_000,
-        };
+        let request = delete_request(topic, partition, before, 10_000);
         let answer: DeleteRecordsResponse = self.call(2, &request)?;
         let mut partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
         let found = partitions.next();

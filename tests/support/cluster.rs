@@ -1,15 +1,14 @@
 //! A controller and three brokers in processes of their own.
 
-use crate::support::client::Client;
+use crate::support::client::{Client, assigned_topic, create_request};
 use crate::support::roles::CLUSTER;
 use crate::support::waiting::wait_for;
 use crate::support::{Broker, Start, TestFolder, roles};
+use ottla_messages::alter_partition_reassignments_request as reassign;
 use ottla_messages::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
 use ottla_messages::alter_partition_reassignments_response::AlterPartitionReassignmentsResponse;
-use ottla_messages::create_topics_request::CreateTopicsRequest;
 use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_messages::metadata_response::MetadataResponse;
-use ottla_messages::{alter_partition_reassignments_request as reassign, create_topics_request as create};
 use std::path::PathBuf;
 
 /// Settings that keep followers in sync while they are paused.
@@ -89,7 +88,7 @@ impl Cluster {
     }
 
     pub fn client(&self, node: i32) -> Client {
-        Client::connect(self.broker(node).address()).unwrap()
+        self.broker(node).client()
     }
 
     /// Creates a topic with one partition on these replicas, and waits until the first one knows that it leads.
@@ -97,24 +96,17 @@ impl Cluster {
         self.create_topic_at(replicas[0], name, replicas);
     }
 
+    /// Like `create_topic`, in a cluster without topics. Returns a client of the leader.
+    pub fn create_first_topic(&self, name: &str, replicas: &[i32]) -> Client {
+        self.create_topic(name, replicas);
+        let mut client = self.client(replicas[0]);
+        client.metadata_when(led_by(replicas[0])).unwrap();
+        client
+    }
+
     /// Like `create_topic`, but asks this broker, and waits until it knows the topic.
     pub fn create_topic_at(&self, node: i32, name: &str, replicas: &[i32]) {
-        let assignment = create::CreatableReplicaAssignment {
-            partition_index: 0,
-            broker_ids: replicas.to_vec(),
-        };
-        let topic = create::CreatableTopic {
-            name: name.into(),
-            num_partitions: -1,
-            replication_factor: -1,
-            assignments: vec![assignment],
-            ..Default::default()
-        };
-        let request = CreateTopicsRequest {
-            topics: vec![topic],
-            timeout_ms: 60_000,
-            ..Default::default()
-        };
+        let request = create_request([assigned_topic(name, 1, replicas)]);
         let mut client = self.client(node);
         let answer: CreateTopicsResponse = client.call(6, &request).unwrap();
         assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");

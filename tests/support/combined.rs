@@ -6,7 +6,6 @@ use crate::support::waiting::eventually;
 use crate::support::{Broker, Start, TestFolder, tool};
 use bytes::Bytes;
 use ottla_messages::metadata_response::{MetadataResponse, MetadataResponsePartition};
-use std::fs;
 use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::Command;
@@ -52,10 +51,11 @@ impl Nodes {
                 nodes.dir(node).display()
             )
             .replace("$DIR", &nodes.dir(node).display().to_string());
-            fs::write(nodes.config(node), text).unwrap();
-            let line = format!("storage format -t {CLUSTER} -c {} {format_options}", nodes.config(node));
-            let ran = tool::run(line.trim());
-            assert_eq!(ran.code, Some(0), "{}", ran.errors);
+            tool::format(
+                nodes.config(node).as_ref(),
+                &text,
+                &format!("-t {CLUSTER} {format_options}"),
+            );
         }
         nodes.run(&[1, 2, 3]);
         nodes
@@ -103,7 +103,7 @@ impl Nodes {
     }
 
     pub fn client(&self, node: i32) -> Client {
-        Client::connect(self.node(node).address()).unwrap()
+        self.node(node).client()
     }
 
     pub fn create(&self, topic: &str, assignment: &str) {
@@ -115,12 +115,7 @@ impl Nodes {
 
     /// Writes to topic `t` with `acks=all`, on whichever node leads. Returns the offset.
     pub fn write(&self, partition: i32, records: &Bytes) -> i64 {
-        let mut clients = Vec::from_iter(
-            self.running
-                .iter()
-                .flatten()
-                .map(|node| Client::connect(node.address()).unwrap()),
-        );
+        let mut clients = Vec::from_iter(self.running.iter().flatten().map(|node| node.client()));
         eventually(|| {
             let mut answers = clients
                 .iter_mut()

@@ -1,20 +1,14 @@
 //! A cluster in the process of the test, with its control API and simple clients.
 
 use crate::support::client::Client;
+use crate::support::groups::{coordinator, try_commit};
 use crate::support::log::read_all;
 use crate::support::transactional::until_ready;
 use crate::support::waiting::eventually;
 use bytes::Bytes;
 use ottla::{Builder, Cluster, Error};
-use ottla_messages::Message;
-use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
-use ottla_messages::find_coordinator_response::FindCoordinatorResponse;
 use ottla_messages::metadata_request::MetadataRequest;
 use ottla_messages::metadata_response::MetadataResponse;
-use ottla_messages::offset_commit_request::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use ottla_messages::offset_commit_response::OffsetCommitResponse;
 use ottla_records::batch::Batch;
 use ottla_records::build::{BatchBuilder, BatchSpec};
 use ottla_records::compress::Compression;
@@ -118,47 +112,11 @@ pub fn read(client: &mut Client, topic: &str, partition: i32) -> Vec<String> {
     found
 }
 
-/// The broker that coordinates the group `g`.
-pub fn coordinator(client: &mut Client) -> i32 {
-    let request = FindCoordinatorRequest {
-        key: "g".into(),
-        ..Default::default()
-    };
-    let find = || {
-        let found: FindCoordinatorResponse = client.call(3, &request).unwrap();
-        (found.error_code, found.node_id)
-    };
-    until_ready(find).1
-}
-
 /// Commits an offset of `t-0` for the group `g`, without being a member.
-pub fn commit(client: &mut Client, committed_offset: i64) {
+#[track_caller]
+pub fn commit(client: &mut Client, offset: i64) {
     coordinator(client);
-    let partitions = vec![OffsetCommitRequestPartition {
-        committed_offset,
-        ..Default::default()
-    }];
-    let topics = vec![OffsetCommitRequestTopic {
-        name: "t".into(),
-        partitions,
-        ..Default::default()
-    }];
-    let request = OffsetCommitRequest {
-        group_id: "g".into(),
-        topics,
-        ..Default::default()
-    };
-    let commit = || {
-        (
-            client
-                .call::<_, OffsetCommitResponse>(8, &request)
-                .unwrap()
-                .first_error()
-                .unwrap_or(0),
-            (),
-        )
-    };
-    assert_eq!(until_ready(commit).0, 0);
+    assert_eq!(until_ready(|| (try_commit(client, offset), ())).0, 0);
 }
 
 /// The id of the first topic.

@@ -27,6 +27,11 @@ pub fn batch(name: &str, records: usize, size: usize, spec: BatchSpec) -> Bytes 
     builder.finish(Compression::of(Codec::None))
 }
 
+/// Like `batch`, from a producer without an id.
+pub fn plain_batch(name: &str, records: usize, size: usize) -> Bytes {
+    batch(name, records, size, BatchSpec::default())
+}
+
 /// A batch header with the sequence number of an idempotent producer.
 pub fn numbered((producer_id, producer_epoch): (i64, i16), base_sequence: i32) -> BatchSpec {
     BatchSpec {

@@ -6,6 +6,7 @@ pub mod cluster;
 pub mod combined;
 #[cfg(not(schedules))]
 pub mod embedded;
+pub mod groups;
 pub mod http;
 pub mod log;
 pub mod provider;
@@ -17,6 +18,7 @@ pub mod transactional;
 pub mod users;
 pub mod waiting;
 
+use crate::support::client::Client;
 use crate::support::waiting::Deadline;
 use rustix::process::{Resource, Rlimit, setrlimit};
 use std::io::{BufRead, BufReader, Read};
@@ -76,6 +78,15 @@ impl Start {
     /// A later value wins over an earlier one.
     pub fn set(self, key: &str, value: &str) -> Start {
         self.argument("--override").argument(&format!("{key}={value}"))
+    }
+
+    pub fn set_all(self, settings: &[(&str, &str)]) -> Start {
+        settings.iter().fold(self, |start, (key, value)| start.set(key, value))
+    }
+
+    pub fn arguments(mut self, arguments: &[&str]) -> Start {
+        self.command.args(arguments);
+        self
     }
 
     pub fn argument(mut self, argument: &str) -> Start {
@@ -227,6 +238,11 @@ pub struct Broker {
 impl Broker {
     pub fn address(&self) -> (&'static str, u16) {
         ("127.0.0.1", self.port)
+    }
+
+    #[track_caller]
+    pub fn client(&self) -> Client {
+        Client::connect(self.address()).unwrap()
     }
 
     /// Changes the limit of open files while the process runs. `None` lifts it.

@@ -1,6 +1,6 @@
 //! Starts a controller and brokers as separate processes.
 
-use crate::support::Start;
+use crate::support::{Start, tool};
 use std::path::Path;
 
 pub const CLUSTER: &str = "bW9ja2NsdXN0ZXJpZDEyMw";
@@ -21,12 +21,7 @@ pub fn format(folder: &Path, node: i32, cluster: &str, dirs: &[&str]) {
         dirs.join(",")
     );
     let file = folder.join(format!("{node}.properties"));
-    std::fs::write(&file, text).unwrap();
-    let file = file.display().to_string();
-    let arguments = ["storage", "format", "-t", cluster, voters, "-c", &file];
-    let start = arguments.iter().fold(Start::bare(), |start, text| start.argument(text));
-    let output = start.run();
-    assert!(output.status.success(), "{output:?}");
+    tool::format(&file, &text, &format!("-t {cluster} {voters}"));
 }
 
 /// Configures the controller with its data in `folder/controller`.

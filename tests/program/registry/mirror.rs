@@ -1,7 +1,6 @@
 //! `ottla mirror` copies schemas with their ids.
 
 use super::{Rest, schema, start};
-use crate::support::client::Client;
 use crate::support::{Start, TestFolder, tool};
 use serde_json::{Value, json};
 
@@ -10,13 +9,7 @@ fn schemas_keep_their_ids_versions_references_and_levels() {
     let folders = [TestFolder::make(), TestFolder::make()];
     let [(old, source), (new, target)] = folders.each_ref().map(|folder| start(Start::on(folder.path())));
     for topic in ["t", "u"] {
-        assert_eq!(
-            Client::connect(old.address())
-                .unwrap()
-                .create_topic(topic, 1, &[])
-                .unwrap(),
-            0
-        );
+        assert_eq!(old.client().create_topic(topic, 1, &[]).unwrap(), 0);
     }
     source.register("again-value", &schema("old"));
     source.register("again-value", &schema("b"));

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::page;
-use crate::support::client::Client;
 use crate::support::{TestFolder, tool};
 use ottla_records::compress::Compression;
 use ottla_records::{BatchBuilder, BatchSpec, Codec};
@@ -37,7 +36,7 @@ fn records_with_a_known_schema_are_shown_as_json_and_others_as_they_are() {
         &[2, 2],
     ]
     .concat();
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     let values: [&[u8]; 4] = [
         &[0, 0, 0, 0, 2, 2, 14, 0],
         b"text",

@@ -1,7 +1,6 @@
 //! The topic `_schemas`: its format, and what the registry does if others have made or use it.
 
 use super::*;
-use crate::support::client::Client;
 use crate::support::embedded::Controlled;
 use crate::support::{TestFolder, tool};
 use ottla_embedded::Cluster;
@@ -46,7 +45,7 @@ fn an_existing_topic_is_taken_over_and_continued_in_confluents_format() {
         42205,
         "the topic is not compacted"
     );
-    let mut client = Client::connect(broker.address()).unwrap();
+    let mut client = broker.client();
     client
         .set_topic_config("_schemas", "cleanup.policy", "compact")
         .unwrap();

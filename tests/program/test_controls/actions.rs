@@ -2,7 +2,8 @@
 
 use crate::streams_groups;
 use crate::support::client::Client;
-use crate::support::embedded::{Controlled, commit, coordinator, read, record, write};
+use crate::support::embedded::{Controlled, commit, read, record, write};
+use crate::support::groups::coordinator;
 use crate::support::transactional::{Producer, until_ready};
 use crate::support::waiting::eventually;
 use ottla::Cluster;

@@ -1,7 +1,8 @@
 //! The light reset. Real clients live through it in `compat/tests/test_resets.py`.
 
 use crate::support::client::{Client, fetch_request, produce_request};
-use crate::support::embedded::{Controlled, coordinator, read, record, write};
+use crate::support::embedded::{Controlled, read, record, write};
+use crate::support::groups::coordinator;
 use crate::support::transactional::Producer;
 use crate::test_controls::actions::join_group;
 use ottla::{Cluster, Fault, NodeState};

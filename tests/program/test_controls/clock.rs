@@ -41,13 +41,7 @@ fn an_advance_ages_the_records_that_exist_even_if_the_clock_of_their_client_diff
     let mut write = |ahead_ms| {
         let mut batch = BatchBuilder::new(BatchSpec::default());
         batch.push(system::date() + ahead_ms, Some(b"k"), None, &[]);
-        assert_eq!(
-            client
-                .produce("t", 0, batch.finish(Compression::NONE))
-                .unwrap()
-                .error_code,
-            0
-        );
+        client.append("t", 0, batch.finish(Compression::NONE));
     };
     write(60_000);
     advance(&broker, 8 * DAY);

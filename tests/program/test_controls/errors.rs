@@ -2,7 +2,8 @@
 
 use crate::streams_groups;
 use crate::support::client::{Client, fetch_request, produce_request};
-use crate::support::embedded::{Controlled, coordinator, record, topic_id, write};
+use crate::support::embedded::{Controlled, record, topic_id, write};
+use crate::support::groups::coordinator;
 use crate::support::waiting::{eventually, wait_until};
 use ottla_messages::*;
 use serde_json::{Value, json};

@@ -1,7 +1,8 @@
 //! Brokers inside of the test's own process.
 
 use crate::support::TestFolder;
-use crate::support::embedded::{Controlled, connect, coordinator, read, record, write};
+use crate::support::embedded::{Controlled, connect, read, record, write};
+use crate::support::groups::coordinator;
 use crate::support::waiting::{eventually, wait_until};
 use crate::test_controls::actions::join_group;
 use ottla::{Cluster, Error, ErrorCode, Fault, NodeError, NodeState};

@@ -1,6 +1,5 @@
 //! The options of the program, and the control API over HTTP.
 
-use crate::support::client::Client;
 use crate::support::embedded::{connect, record};
 use crate::support::{Start, TestFolder, free_port, http, tool, users};
 use serde_json::{Value, json};
@@ -116,12 +115,7 @@ fn in_an_image_the_options_come_from_a_variable() {
     };
     assert!(start("--topik t").err().unwrap().contains("OTTLA_TEST_OPTIONS"));
     let broker = start("--topic t:3").unwrap();
-    assert_eq!(
-        Client::connect(broker.address()).unwrap().metadata().unwrap().topics[0]
-            .partitions
-            .len(),
-        3
-    );
+    assert_eq!(broker.client().metadata().unwrap().topics[0].partitions.len(), 3);
 }
 
 #[test]

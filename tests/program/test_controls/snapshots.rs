@@ -1,7 +1,8 @@
 //! Reset, snapshots and fixtures.
 
 use crate::support::TestFolder;
-use crate::support::embedded::{Controlled, commit, coordinator, read, write};
+use crate::support::embedded::{Controlled, commit, read, write};
+use crate::support::groups::coordinator;
 use crate::support::transactional::Producer;
 use crate::test_controls::actions::join_group;
 use ottla::{Cluster, Error, NodeState};

@@ -6,7 +6,7 @@ mod reads;
 mod replicas;
 
 use crate::support::client::Client;
-use crate::support::log::{batch, read_all};
+use crate::support::log::{batch, plain_batch, read_all};
 use crate::support::waiting::{eventually, wait_for_value, wait_until};
 use crate::support::{Broker, Start, TestFolder, free_port, http};
 use bytes::Bytes;
@@ -58,11 +58,8 @@ impl Site {
     }
 
     fn start(&self, settings: &[(&str, &str)]) -> (Broker, Client) {
-        let broker = settings
-            .iter()
-            .fold(self.command(), |start, (key, value)| start.set(key, value))
-            .start();
-        let mut client = Client::connect(broker.address()).unwrap();
+        let broker = self.command().set_all(settings).start();
+        let mut client = broker.client();
         client.await_leaders().unwrap();
         (broker, client)
     }
@@ -120,8 +117,7 @@ fn files(folder: &Path, suffix: &str) -> Vec<PathBuf> {
 
 fn create(client: &mut Client, partitions: i32, configs: &[(&str, &str)]) {
     let configs = [&[("remote.storage.enable", "true")], configs].concat();
-    assert_eq!(client.create_topic("t", partitions, &configs).unwrap(), 0);
-    client.await_leaders().unwrap();
+    client.create_ready_topic("t", partitions, &configs);
 }
 
 /// One record. Three of these fill a segment.
@@ -131,13 +127,7 @@ fn large(spec: BatchSpec) -> Bytes {
 
 fn write(client: &mut Client, partition: i32, count: usize) {
     for _ in 0..count {
-        assert_eq!(
-            client
-                .produce("t", partition, large(BatchSpec::default()))
-                .unwrap()
-                .error_code,
-            0
-        );
+        client.append("t", partition, large(BatchSpec::default()));
     }
 }
 

@@ -136,9 +136,7 @@ fn small_fetches_from_many_partitions_do_not_load_the_same_records_again_and_aga
     create(&mut client, 16, &[]);
     for partition in 0..16 {
         for _ in 0..35 {
-            client
-                .produce("t", partition, batch("small", 1, 30_000, BatchSpec::default()))
-                .unwrap();
+            client.produce("t", partition, plain_batch("small", 1, 30_000)).unwrap();
         }
         wait_for_value(|| client.offset_for("t", partition, EARLIEST_LOCAL).unwrap().1, 34);
     }
@@ -194,7 +192,7 @@ fn remote_reads_keep_to_the_limits_of_the_request_and_of_the_memory() {
     let before = broker.memory();
     // These clients ask for all 140 MB, and read nothing.
     let _stalled = Vec::from_iter((0..20).map(|segment| {
-        let mut stalled = Client::connect(broker.address()).unwrap();
+        let mut stalled = broker.client();
         (0..8).for_each(|_| drop(stalled.ask(12, &fetch_all(8, 3 * segment, 50 * MIB))));
         stalled
     }));
