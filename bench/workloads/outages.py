@@ -22,6 +22,7 @@ from confluent_kafka import KafkaException, Producer
 
 from harness import load, run, wait_until
 from harness.disks import LoopDisk, keep_mounts_private
+from harness.load import coordinators
 
 PARTITIONS = frozenset(range(24))
 CLIENT = load.IMPATIENT | {"acks": "all"}
@@ -222,7 +223,7 @@ class Site(contextlib.ExitStack):
     def start(self, count=3, disks="a", settings=None, wrapper=""):
         """Returns the nodes, with the active controller first."""
         log_dirs = ",".join(f"$dir/{name}/data" for name in disks)
-        peer = self.new_peer(load.SETTINGS | {"log.dirs": log_dirs} | (settings or {}), count)
+        peer = self.new_peer(coordinators.SETTINGS | {"log.dirs": log_dirs} | (settings or {}), count)
         self.cluster = peer.cluster
         for node in peer.nodes:
             node.wrapper = wrapper
@@ -238,7 +239,7 @@ class Site(contextlib.ExitStack):
     @contextlib.contextmanager
     def coordinator_outages(self):
         """Yields a dictionary, which gets the outages of commits, transactions and share groups during the block."""
-        with load.CoordinatorLoad(self.cluster) as clients:
+        with coordinators.CoordinatorLoad(self.cluster) as clients:
             clients.wait_for_successes(3)
             outages, since = {}, now()
             yield outages

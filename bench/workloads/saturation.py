@@ -17,6 +17,7 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 from harness import Process, load, wait_until
 from harness.disks import LoopDisk, keep_mounts_private
+from harness.load import coordinators
 from measurement import p99, progress
 from peers import kbench_command
 
@@ -49,7 +50,7 @@ class Site(contextlib.ExitStack):
         self.phase = PHASE * bench.options.seconds
         self.patience = max(MAX_PHASES * self.phase, 60)
         self.megabytes = bench.options.megabytes
-        self.peer = bench.peer(name, load.SETTINGS | {"log.dirs": "$dir/disk/data"}, brokers=3, controllers=0)
+        self.peer = bench.peer(name, coordinators.SETTINGS | {"log.dirs": "$dir/disk/data"}, brokers=3, controllers=0)
         self.cluster = self.peer.cluster
 
     def __enter__(self):

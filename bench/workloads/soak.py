@@ -6,8 +6,8 @@ import time
 from statistics import median
 
 from harness import free_port, wait_for_value
-from harness.checked_load import CheckedLoad, broker_settings
 from harness.keystores import TLS_LISTENERS, KeyStores
+from harness.load.checked import CheckedLoad, broker_settings
 from harness.paths import TARGET
 from measurement import progress
 from samples import DESCRIPTORS, DISK, FILES, HEAP, LATENCY, MEMORY, THREADS, Samples, keeps_growing, label_of, trend

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from harness import COMPAT, PROGRAMS, ROOT, Program, wait_until
+from harness import COMPAT, ROOT, Program, wait_until
 from harness.kubernetes import CHART, ROLLOUT_TIMEOUT, Kubernetes, LocalKubernetes, Namespace
 from support import require
 from support.containers import image_archive
@@ -409,7 +409,7 @@ def load(release):
         "sasl.username": "shop",
         "sasl.password": PASSWORD,
     }
-    command = [*release.prefix, sys.executable, PROGRAMS / "numbered_load.py", json.dumps(config)]
+    command = [*release.prefix, sys.executable, "-m", "harness.load.copies", json.dumps(config)]
     with Program("load", env={"PYTHONPATH": COMPAT}).spawn(command, start_new_session=True) as program:
         yield program
         program.kill_group()

@@ -17,8 +17,8 @@ from harness.zookeeper import ZooKeeperCluster
 from support.file_formats import assert_valid_files
 from support.mirror import (
     CODECS,
-    Load,
     Mirror,
+    MirrorLoad,
     assert_same_records,
     raise_leader_epochs,
     read_everything,
@@ -101,7 +101,7 @@ def test_records_and_a_group_move_over_while_the_mirror_and_leaders_are_killed(s
 
     for cluster, topic in (target, "table"), (source, "table"), (target, "payments"), (source, "orders"):
         mirror.wait_for_copy(*TOPICS)
-        leader = cluster.leader(topic, rng.randrange(Load.PARTITIONS))
+        leader = cluster.leader(topic, rng.randrange(MirrorLoad.PARTITIONS))
         leader.kill()
         if rng.random() < 0.5:
             mirror.kill()
@@ -198,7 +198,7 @@ def start_load_with_history(source, enter, rng):
         return {(record.partition, record.offset) for record in records if record.value is None}
 
     for topic, options in TOPICS.items():
-        source.create_topic(topic, f"--partitions {Load.PARTITIONS} {options}")
+        source.create_topic(topic, f"--partitions {MirrorLoad.PARTITIONS} {options}")
     source.tool("configs --alter --topic table --add-config delete.retention.ms=100")
     if isinstance(source, ZooKeeperCluster):
         # Kafka 2.8 keeps the tombstones of its last clean segment (KAFKA-8522). The target refuses this size.
@@ -207,7 +207,7 @@ def start_load_with_history(source, enter, rng):
     source.produce("trimmed", range(10), "-p 0 -X linger.ms=1000")
     source.leader("trimmed").delete_records("trimmed", before=5)
     raise_leader_epochs(source, "orders", HIGH_EPOCH)
-    load = enter(Load(source, ["orders", "stamped", "trimmed", "table"], ["payments", "table"], rng))
+    load = enter(MirrorLoad(source, ["orders", "stamped", "trimmed", "table"], ["payments", "table"], rng))
     load.wait_for_progress(10)
     raise_leader_epochs(source, "table", HIGH_EPOCH)
 

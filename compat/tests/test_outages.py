@@ -4,8 +4,9 @@ import time
 
 import pytest
 
-from harness import Cluster, load
+from harness import Cluster
 from harness.disks import SlowDisk, SmallDisk
+from harness.load import coordinators
 from harness.settings import REPLICATED
 
 
@@ -13,7 +14,7 @@ from harness.settings import REPLICATED
 def test_all_coordinators_go_on_without_one_broker(fault, enter):
     # No timeout of the cluster may come to the rescue.
     timeouts = {"replica.lag.time.max.ms": 600_000, "broker.session.timeout.ms": 600_000}
-    cluster = Cluster(3, settings=REPLICATED | load.SETTINGS | timeouts)
+    cluster = Cluster(3, settings=REPLICATED | coordinators.SETTINGS | timeouts)
     victim = cluster.node(3)
     if fault == "full":
         disk = enter(SmallDisk(64))
@@ -21,7 +22,7 @@ def test_all_coordinators_go_on_without_one_broker(fault, enter):
     elif fault == "stall":
         disk = SlowDisk.of(victim)
         disk.path = bytes(victim.data)
-    clients = enter(load.CoordinatorLoad(enter(cluster)))
+    clients = enter(coordinators.CoordinatorLoad(enter(cluster)))
     clients.wait_for_successes(3)
     since = time.monotonic()
     if fault == "full":

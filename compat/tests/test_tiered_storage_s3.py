@@ -5,14 +5,15 @@ import collections
 import contextlib
 import functools
 import json
-import random
 import re
 import signal
-import threading
+import time
 
 import pytest
 
 from harness import Proxy, wait_for_value, wait_until
+from harness.load import Load
+from harness.load.records import assert_number, value_of
 from harness.seaweed import ACCESS_KEY, BUCKET, REGION, SECRET, SeaweedFS, aws_environment
 from harness.wire import Reader
 from support import tiered
@@ -179,37 +180,32 @@ def test_a_topic_deleted_during_an_outage_is_removed(cluster, proxy):
     cluster.wait_until_tidy()
 
 
-class Load(threading.Thread):
-    """Writes with acks=all during a `with` block. `sizes` has the size of the records of each partition."""
+class TierLoad(Load):
+    """Writes numbered records with acks=all. `sizes` has the size of the records of each partition."""
+
+    exit_timeout = TIMEOUT
 
     def __init__(self, cluster, sizes):
-        super().__init__(daemon=True)
+        super().__init__()
         self.cluster = cluster
         self.sizes = sizes
-        self.ended = threading.Event()
         self.acknowledged = collections.Counter()
         self.errors = []
+        self.is_writing = True
+        self._start("the writer", self._write)
 
-    def __enter__(self):
-        self.start()
-        return self
-
-    def __exit__(self, *_):
-        self.ended.set()
-        self.join(TIMEOUT)
-
-    def value(self, log, number):
-        return random.Random(f"{log} {number}").randbytes(self.sizes[log])
-
-    def run(self):
+    def _write(self, goes_on):
         producer, sent = self.cluster.producer(), collections.Counter()
-        while not self.ended.wait(0.02):  # Limits the rate.
+        while goes_on():
+            time.sleep(0.02)  # Limits the rate.
             for log in (log for log in self.sizes if sent[log] - self.acknowledged[log] < 5):
                 report = functools.partial(self.on_delivery, log)
-                producer.produce(log.topic, self.value(log, sent[log]), partition=log.index, on_delivery=report)
+                value = value_of(log.topic, log.index, sent[log], self.sizes[log])
+                producer.produce(log.topic, value, str(sent[log]), log.index, on_delivery=report)
                 sent[log] += 1
             producer.poll(0)
         producer.flush(TIMEOUT)
+        self.is_writing = False
 
     def on_delivery(self, log, error, _):
         if error:
@@ -225,9 +221,9 @@ class Load(threading.Thread):
         """Each record must be at the offset of its number, because the only producer is idempotent."""
         acknowledged, offset = self.acknowledged[log], start
         for message in self.cluster.messages(log.topic, log.index, start):
-            assert (message.offset(), message.value()) == (offset, self.value(log, offset)), str(log)
+            assert_number(message, offset, self.sizes[log])
             offset += 1
-            if offset >= acknowledged and self.is_alive():
+            if offset >= acknowledged and self.is_writing:
                 break
         assert offset >= acknowledged, f"{log} has {offset} of {acknowledged} acknowledged records"
 
@@ -242,7 +238,7 @@ def test_crashes_lose_no_record(cluster, proxy, store):
         for log, end in [(log, log.offset(LATEST)) for log in logs]:
             wait_until(lambda: log.offset(EARLIEST_LOCAL) > end, f"{log} is tiered")
 
-    with Load(cluster, dict.fromkeys(small, 1000) | {large: 40_000}) as load:
+    with TierLoad(cluster, dict.fromkeys(small, 1000) | {large: 40_000}) as load:
         wait_for_copies()
         for victims in [1], [2], [3, 1]:
             with cluster.stopped(*victims, sig=signal.SIGKILL):

@@ -7,7 +7,7 @@ import pytest
 import requests
 
 from harness import Cluster, free_port, ottla, wait_until
-from harness.checked_load import CheckedLoad, broker_settings
+from harness.load.checked import CheckedLoad, broker_settings
 from support.earlier_builds import earlier_build
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("kafka")]

@@ -5,14 +5,13 @@ import itertools
 import json
 import random
 import subprocess
-import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import KafkaException, Producer
 
 from harness import Process, ottla, run, wait_for_value, wait_until
-from harness.load import IMPATIENT
+from harness.load import IMPATIENT, Load
+from harness.load.records import read_to_the_end
 from harness.offsets import all_offsets, offsets
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
@@ -59,20 +58,13 @@ class Mirror(Process):
 
 
 def read_with_librdkafka(cluster, topic, isolation="read_committed"):
-    config = {"group.id": "unused", "enable.auto.commit": False, "enable.partition.eof": True, "check.crcs": True}
-    records, unfinished = [], {partition.partition_index for partition in cluster.partitions(topic)}
-    with Consumer(cluster.client_config(config | {"isolation.level": isolation, "fetch.wait.max.ms": 20})) as consumer:
-        consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING) for partition in unfinished])
-        while unfinished:
-            record = consumer.poll(60)
-            assert record is not None, f"cannot read the partitions {unfinished} of {topic}"
-            if record.error():
-                assert record.error().name() == "_PARTITION_EOF", record.error()
-                unfinished.discard(record.partition())
-            else:
-                content = record.timestamp(), record.key(), record.value(), record.headers()
-                records.append(Record(record.partition(), record.offset(), *content))
-    return records
+    own = {"group.id": "unused", "enable.auto.commit": False, "check.crcs": True, "fetch.wait.max.ms": 20}
+    config = cluster.client_config(own | {"isolation.level": isolation})
+    partitions = [partition.partition_index for partition in cluster.partitions(topic)]
+    return [
+        Record(record.partition(), record.offset(), record.timestamp(), record.key(), record.value(), record.headers())
+        for record in read_to_the_end(config, topic, partitions, timeout=60)
+    ]
 
 
 def read_everything(cluster, topics, java):
@@ -110,62 +102,51 @@ def final_state(records):
     return {key: record for key, record in latest.items() if record.value is not None}
 
 
-class Load:
+class MirrorLoad(Load):
     """Writes to all partitions of some topics: with a producer for each codec, and with two that use transactions."""
 
     PARTITIONS = 2
     KEYS = 40
+    timeout = 180
 
     def __init__(self, cluster, plain_topics, transactional_topics, rng):
+        super().__init__()
         self.config = cluster.client_config(IMPATIENT | {"enable.idempotence": True, "socket.timeout.ms": 30_000})
-        self.is_stopped = threading.Event()
         self.rounds = collections.Counter()
-        work = [(self._write, codec, plain_topics) for codec in CODECS]
-        work += [(self._transact, codec, transactional_topics) for codec in ("none", "lz4")]
-        self.threads = ThreadPoolExecutor(len(work))
-        self.writers = {
-            (method, codec): self.threads.submit(method, codec, topics, random.Random(rng.random()))
-            for method, codec, topics in work
-        }
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        self.is_stopped.set()
-        self.threads.shutdown()
+        for codec in CODECS:
+            self._start(("plain", codec), self._write, codec, plain_topics, random.Random(rng.random()))
+        for codec in "none", "lz4":
+            self._start(("atomic", codec), self._transact, codec, transactional_topics, random.Random(rng.random()))
 
     def stop(self):
         """Ends all transactions, too."""
-        self.is_stopped.set()
-        for writer in self.writers.values():
-            writer.result()
+        self._stop(*self._threads)
 
     def wait_for_progress(self, rounds=3):
         before = self.rounds.copy()
-        for name, writer in self.writers.items():
-            wait_until(lambda: writer.done() or self.rounds[name] >= before[name] + rounds, "the load goes on", 180)
-            assert not writer.done(), writer.exception()
+        for writer in self._threads:
+            self._wait(lambda: self.rounds[writer] >= before[writer] + rounds, f"the writer {writer} goes on")
 
-    def _write(self, codec, topics, rng):
+    def _write(self, goes_on, codec, topics, rng):
         producer = Producer(self.config | {"compression.type": codec})
-        while not self.is_stopped.wait(0.3):  # Sets the rate.
+        while goes_on():
+            time.sleep(0.3)  # Sets the rate.
             self._send(producer, topics, rng)
-            self.rounds[self._write, codec] += 1
+            self.rounds["plain", codec] += 1
 
-    def _transact(self, codec, topics, rng):
+    def _transact(self, goes_on, codec, topics, rng):
         # A new producer takes over after an error, which aborts the open transaction.
         for _ in range(20):
             try:
                 producer = Producer(self.config | {"compression.type": codec, "transactional.id": f"load-{codec}"})
                 producer.init_transactions(60)
-                while not self.is_stopped.is_set():
+                while goes_on():
                     producer.begin_transaction()
                     self._send(producer, topics, rng)
-                    self.is_stopped.wait(0.3)  # Sets the rate, and lets the mirror see open transactions.
-                    is_aborted = self.rounds[self._transact, codec] % 3 == 1
+                    time.sleep(0.3)  # Sets the rate, and lets the mirror see open transactions.
+                    is_aborted = self.rounds["atomic", codec] % 3 == 1
                     (producer.abort_transaction if is_aborted else producer.commit_transaction)(60)
-                    self.rounds[self._transact, codec] += 1
+                    self.rounds["atomic", codec] += 1
                 return
             except KafkaException as error:
                 print(f"A new producer takes over after {error}")

@@ -11,9 +11,10 @@ import os
 import signal
 import time
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, KafkaError, Producer
 
 from harness import KAFKA, Cluster, wait_for_value, wait_until
+from harness.load.records import read_to_the_end
 from harness.settings import TWO_DISKS, with_minimum
 from harness.waiting import TIMEOUT
 
@@ -42,7 +43,6 @@ CLIENT = {"log_level": 0, "reconnect.backoff.max.ms": 200, "topic.metadata.refre
 CONSUMER = CLIENT | {
     "group.id": "unused",
     "enable.auto.commit": False,
-    "enable.partition.eof": True,
     "auto.offset.reset": "error",
     "check.crcs": True,
     "fetch.wait.max.ms": 20,
@@ -124,13 +124,7 @@ class TieredCluster(Cluster):
 
     def messages(self, topic, index, offset=OFFSET_BEGINNING, isolation="read_uncommitted"):
         """Yields the messages from this offset to the end of the partition."""
-        with contextlib.closing(Consumer(self.client_config(CONSUMER | {"isolation.level": isolation}))) as consumer:
-            consumer.assign([TopicPartition(topic, index, offset)])
-            while (message := consumer.poll(TIMEOUT)) is not None and not message.error():
-                offset = message.offset() + 1
-                yield message
-            assert message is not None, f"no response for {topic}-{index} at {offset}"
-            assert message.error().code() == KafkaError._PARTITION_EOF, f"{topic}-{index} at {offset}"
+        return read_to_the_end(self.client_config(CONSUMER | {"isolation.level": isolation}), topic, [index], offset)
 
 
 def entries(configs):

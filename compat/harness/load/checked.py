@@ -4,19 +4,15 @@ Each client has a thread for its method `run(goes_on)`, and a dict `progress` of
 """
 
 import contextlib
-import threading
 
-from ..load import IMPATIENT
 from ..offsets import all_offsets
 from ..settings import QUICK_GROUPS, REPLICATED, with_minimum
-from ..waiting import wait_until
+from . import IMPATIENT, Load
 from .readers import Group, Member, ShareReader, TierReader, read_numbered
 from .records import PARTITIONS
 from .word_count import WordCount
 from .writers import TableWriter, TransactionalWriter, Writer
 
-# The longest time in seconds that a client may make no progress.
-STALL_TIMEOUT = 150
 CLIENT = IMPATIENT | {
     "topic.metadata.refresh.interval.ms": 2000,
     "socket.connection.setup.timeout.ms": 10_000,
@@ -52,13 +48,16 @@ def broker_settings(tier):
     return QUICK_GROUPS | REPLICATED | settings
 
 
-class CheckedLoad:
-    """Runs until its block ends. Each method that waits raises the first error that a client has found.
+class CheckedLoad(Load):
+    """`rate` is the number of records per second for each of the topics `plain`, `tiered` and `transactions`."""
 
-    `rate` is the number of records per second for each of the topics `plain`, `tiered` and `transactions`.
-    """
+    # The longest time that a client may make no progress.
+    timeout = 150
+    # After a failure, a client may wait for a cluster that does not answer.
+    exit_timeout = 5
 
     def __init__(self, cluster, directory, rate):
+        super().__init__()
         self.cluster = cluster
         for topic, options in TOPICS.items():
             cluster.create_topic(topic, f"--partitions {len(PARTITIONS)} {options}")
@@ -75,26 +74,21 @@ class CheckedLoad:
             self.readers += [Member(config, group), Member(config, group)]
         for writer in self.numbered:
             writer.readers = [reader for reader in self.readers if (writer.topic, 0) in reader.progress]
-        self._errors = []
-        self._threads = {}
-        self._stopping = set()
 
     def __enter__(self):
         with contextlib.ExitStack() as on_failure:
             on_failure.push(self)
             # On a busy machine, the start of Kafka Streams takes longer than a stall may.
-            self._start(self.word_count)
-            self._wait(lambda: self.word_count.progress["rounds"], "Kafka Streams has started", 4 * STALL_TIMEOUT)
-            self._start(*self.readers, *self.numbered, self.table)
+            self._start(self.word_count, self.word_count.run)
+            self._wait(lambda: self.word_count.progress["rounds"], "Kafka Streams has started", 4 * self.timeout)
+            for client in *self.readers, *self.numbered, self.table:
+                self._start(client, client.run)
             on_failure.pop_all()
         return self
 
-    def __exit__(self, *_):
-        self._stopping.update(self._threads)
-        self.word_count.application.close()
-        # After a failure, a client may wait for a cluster that does not answer.
-        for thread in self._threads.values():
-            thread.join(5)
+    def __exit__(self, *failure):
+        with self.word_count.application:
+            super().__exit__(*failure)
 
     def wait_for_progress(self):
         """Waits until each client has got further in each of its partitions."""
@@ -110,33 +104,11 @@ class CheckedLoad:
 
     def finish(self):
         """Stops the writers, and waits until each reader has all acknowledged records. Returns their number."""
-        self._stop([*self.numbered, self.table, self.word_count])
+        self._stop(*self.numbered, self.table, self.word_count)
         written = {key: count for writer in self.numbered for key, count in writer.progress.items()}
         for reader in self.readers:
             for key in reader.progress:
                 self._wait(lambda: reader.progress[key] == written[key], f"{reader} has {written[key]} of {key}")
-        self._stop(self.readers)
+        self._stop(*self.readers)
         assert self.table.is_compacted, "the topic `table` was never compacted"
         return sum(written.values())
-
-    def _start(self, *clients):
-        for client in clients:
-            self._threads[client] = threading.Thread(target=self._run, args=[client], daemon=True)
-            self._threads[client].start()
-
-    def _run(self, client):
-        try:
-            client.run(lambda: client not in self._stopping)
-        except Exception as error:
-            error.add_note(f"Found by {client}.")
-            self._errors.append(error)
-
-    def _stop(self, clients):
-        self._stopping.update(clients)
-        for client in clients:
-            self._wait(lambda: not self._threads[client].is_alive(), f"{client} has ended")
-
-    def _wait(self, condition, description, timeout=STALL_TIMEOUT):
-        wait_until(lambda: self._errors or condition(), description, timeout)
-        if self._errors:
-            raise self._errors[0]

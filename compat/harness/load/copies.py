@@ -1,32 +1,33 @@
 """Writes numbered records to `orders`, while a group copies them to `copies` in transactions.
 
-The argument is the clients' configuration as JSON. Each line of the input names a method of `Load`. The key of a record
-is the offset that it must get, so `verify` also covers the records of earlier runs.
+It is a program, so that it can run in another network: `python -m harness.load.copies CONFIG`, with the clients'
+configuration as JSON. Each line of the input names a method of `CopyLoad`. The numbers go on from those in `orders`, so
+`verify` also covers the records of earlier runs.
 """
 
 import json
 import sys
-import threading
 import time
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
-from harness import wait_until
-from harness.load import IMPATIENT, longest_gap
+from . import IMPATIENT, Load, longest_gap
+from .records import count_numbered, read_to_the_end, value_of
 
-CONFIG = IMPATIENT | json.loads(sys.argv[1])
-READER = CONFIG | {"enable.auto.commit": False, "auto.offset.reset": "earliest", "fetch.wait.max.ms": 100}
+READER = {"enable.auto.commit": False, "auto.offset.reset": "earliest", "fetch.wait.max.ms": 100}
 PARTITIONS = range(12)
 
 
-class Load:
-    def __init__(self):
-        self.sent = [len(keys) for keys in read("orders")]
+class CopyLoad(Load):
+    def __init__(self, config):
+        super().__init__()
+        self.config = IMPATIENT | config
+        self.sent = self._count("orders")
         self.copied = [0 for _ in PARTITIONS]
         self.acknowledgements = [[] for _ in PARTITIONS]
         self.commits = []
         self.errors = []
-        self.producer = Producer(CONFIG | {"enable.idempotence": True, "on_delivery": self._delivered})
+        self.producer = Producer(self.config | {"enable.idempotence": True, "on_delivery": self._delivered})
 
     def fill(self, megabytes):
         for _ in range(int(megabytes) * 10):
@@ -34,10 +35,8 @@ class Load:
             assert self.producer.flush(90) == 0
 
     def start(self):
-        self.is_writing = self.is_copying = True
-        self.writer, self.copier = (threading.Thread(target=work, daemon=True) for work in (self._write, self._copy))
-        self.writer.start()
-        self.copier.start()
+        self._start("the writer", self._write)
+        self._start("the copier", self._copy)
         self._wait_for_copies(ahead=5)
         self.began = time.monotonic()
 
@@ -46,35 +45,39 @@ class Load:
         self._wait_for_copies(ahead=20)
         writes = max(longest_gap(times, self.began) for times in self.acknowledgements)
         outages = {"writes": round(writes, 1), "transactions": round(longest_gap(self.commits, self.began), 1)}
-        self.is_writing = False
-        self.writer.join()
+        self._stop("the writer")
         assert self.producer.flush(90) == 0 and not self.errors, self.errors
         self._wait_for_copies(ahead=0)
-        self.is_copying = False
-        self.copier.join()
+        self._stop("the copier")
         return json.dumps(outages | {"records": sum(map(len, self.acknowledgements))})
 
     def verify(self):
         """Both topics have each record once, and in order."""
         # The markers of the last transaction are written after its commit has returned.
-        wait_until(lambda: sum(map(len, read("copies"))) >= sum(self.sent), "all copies are visible")
+        self._wait(lambda: sum(self._count("copies")) >= sum(self.sent), "all copies are visible")
         for topic in "orders", "copies":
-            for partition, keys in enumerate(read(topic)):
-                assert keys == list(range(self.sent[partition])), (topic, partition, len(keys), self.sent[partition])
+            counts = self._count(topic)
+            assert counts == self.sent, f"{topic} has {counts} records, not {self.sent}"
+
+    def _count(self, topic):
+        records = read_to_the_end(self.config | READER | {"group.id": "shop-reader"}, topic, PARTITIONS, timeout=60)
+        counts = count_numbered(records, size=None)
+        return [counts[partition] for partition in PARTITIONS]
 
     def _wait_for_copies(self, ahead):
         goals = [count + ahead for count in self.sent]
-        wait_until(lambda: all(count >= goal for count, goal in zip(self.copied, goals)), "the records are copied")
+        self._wait(lambda: all(count >= goal for count, goal in zip(self.copied, goals)), "the records are copied")
 
-    def _write(self):
-        while self.is_writing:
+    def _write(self, goes_on):
+        while goes_on():
             self._send_round(100)
             time.sleep(0.1)  # Sets the rate.
             self.producer.poll(0)
 
     def _send_round(self, size):
         for partition in PARTITIONS:
-            self.producer.produce("orders", bytes(size), str(self.sent[partition]), partition)
+            number = self.sent[partition]
+            self.producer.produce("orders", value_of("orders", partition, number, size), str(number), partition)
             self.sent[partition] += 1
 
     def _delivered(self, error, record):
@@ -83,14 +86,15 @@ class Load:
         else:
             self.acknowledgements[record.partition()].append(time.monotonic())
 
-    def _copy(self):
-        while self.is_copying:
+    def _copy(self, goes_on):
+        member = {"group.id": "shop-copier", "group.protocol": "consumer"}
+        while goes_on():
             try:
-                producer = Producer(CONFIG | {"transactional.id": "shop"})
+                producer = Producer(self.config | {"transactional.id": "shop"})
                 producer.init_transactions(30)
-                with Consumer(READER | {"group.id": "shop-copier", "group.protocol": "consumer"}) as consumer:
+                with Consumer(self.config | READER | member) as consumer:
                     consumer.subscribe(["orders"])
-                    while self.is_copying:
+                    while goes_on():
                         self._copy_batch(consumer, producer)
             except KafkaException as error:
                 print(f"New clients take over after {error}", file=sys.stderr)
@@ -111,23 +115,8 @@ class Load:
             self.copied[partition] = end
 
 
-def read(topic):
-    """The keys of the committed records of each partition."""
-    keys, unfinished = [[] for _ in PARTITIONS], set(PARTITIONS)
-    with Consumer(READER | {"group.id": "shop-reader", "enable.partition.eof": True}) as consumer:
-        consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING) for partition in PARTITIONS])
-        while unfinished:
-            record = consumer.poll(60)
-            assert record is not None, f"cannot read the partitions {unfinished} of {topic}"
-            if record.error():
-                assert record.error().name() == "_PARTITION_EOF", record.error()
-                unfinished.discard(record.partition())
-            else:
-                keys[record.partition()].append(int(record.key()))
-    return keys
-
-
-load = Load()
-for line in sys.stdin:
-    method, *arguments = line.split()
-    print("==", getattr(load, method)(*arguments) or "ok", flush=True)
+if __name__ == "__main__":
+    load = CopyLoad(json.loads(sys.argv[1]))
+    for line in sys.stdin:
+        method, *arguments = line.split()
+        print("==", getattr(load, method)(*arguments) or "ok", flush=True)

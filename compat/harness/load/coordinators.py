@@ -1,13 +1,11 @@
 """Real clients that keep the coordinators busy during a fault, and note when they succeed."""
 
 import contextlib
-import itertools
-import threading
 import time
 
 from confluent_kafka import Consumer, KafkaException, Producer, ShareConsumer, TopicPartition
 
-from .waiting import wait_until
+from . import IMPATIENT, Load, longest_gap
 
 TOPIC = "load"
 # Without transactions, because librdkafka's share consumer does not acknowledge a response that has only markers.
@@ -21,15 +19,6 @@ SETTINGS = {
     "group.share.min.heartbeat.interval.ms": 500,
     "group.share.heartbeat.interval.ms": 500,
 }
-# The clients look for new leaders more often than by default, so that the figures show the brokers.
-IMPATIENT = {
-    "log_level": 0,
-    "topic.metadata.refresh.interval.ms": 250,
-    "retry.backoff.max.ms": 100,
-    "reconnect.backoff.max.ms": 100,
-    "socket.connection.setup.timeout.ms": 2000,
-    "socket.timeout.ms": 2000,
-}
 DESCRIPTIONS = [
     "topics --describe",
     "get-offsets",
@@ -38,34 +27,28 @@ DESCRIPTIONS = [
 ]
 
 
-class CoordinatorLoad:
+class CoordinatorLoad(Load):
     """Commits offsets, runs transactions, and acknowledges records in share groups, until its block ends."""
 
     def __init__(self, cluster):
+        super().__init__()
         for topic in TOPIC, QUEUE:
             cluster.create_topic(topic, f"--partitions {CLIENTS} --replication-factor 3")
         self.cluster = cluster
         self.config = cluster.client_config(IMPATIENT)
-        self.is_stopped = False
         self.last_errors = {}
         self.times = {(kind, number): [] for kind in KINDS for number in range(CLIENTS)}
-        self.threads = [threading.Thread(target=self._run, args=client, daemon=True) for client in self.times]
 
     def __enter__(self):
-        for thread in self.threads:
-            thread.start()
+        for client in self.times:
+            self._start(client, self._run, *client)
         return self
-
-    def __exit__(self, *_):
-        self.is_stopped = True
-        for thread in self.threads:
-            thread.join()
 
     def wait_for_successes(self, count):
         """Waits until each client has succeeded this often from now on."""
         for client, before in {client: len(times) for client, times in self.times.items()}.items():
             try:
-                wait_until(lambda: len(self.times[client]) >= before + count, f"{client} goes on")
+                self._wait(lambda: len(self.times[client]) >= before + count, f"{client} goes on")
             except TimeoutError as timeout:
                 timeout.add_note(self._describe())
                 raise
@@ -82,22 +65,17 @@ class CoordinatorLoad:
         ]
         return "\n".join(lines + [self.cluster.tool(command, check=False) for command in DESCRIPTIONS])
 
-    def _run(self, kind, number):
-        while not self.is_stopped:
+    def _run(self, goes_on, kind, number):
+        while goes_on():
             try:
                 with KINDS[kind](self.config, number) as attempt:
-                    while not self.is_stopped:
+                    while goes_on():
                         if attempt():
                             self.times[kind, number].append(time.monotonic())
                         time.sleep(0.02)
             except KafkaException as error:
                 # A new client takes over. The exception itself would keep the old one alive.
                 self.last_errors[kind, number] = str(error)
-
-
-def longest_gap(times, since):
-    moments = [since, *(at for at in times if at > since), time.monotonic()]
-    return max(later - earlier for earlier, later in itertools.pairwise(moments))
 
 
 @contextlib.contextmanager

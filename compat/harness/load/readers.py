@@ -9,7 +9,7 @@ from confluent_kafka import Consumer, KafkaException, ShareConsumer, TopicPartit
 
 from ..offsets import EARLIEST_LOCAL, offsets
 from ..waiting import wait_until
-from .records import READER, assert_number, counters, describe, number_of, place_of, scan
+from .records import READER, assert_number, count_numbered, counters, describe, number_of, place_of, scan
 
 COMMIT_SECONDS = 0.5
 
@@ -194,11 +194,7 @@ def read_numbered(config, topic, partition, count):
     """Checks the first `count` records of a partition, from offset 0."""
 
     def has_all():
-        found = 0
-        for record in itertools.islice(scan(config, topic, partition, 0), count):
-            assert_number(record, found)
-            found += 1
-        return found == count
+        return count_numbered(itertools.islice(scan(config, topic, partition, 0), count)).total() == count
 
     # The markers of a transaction are written after its commit has returned.
     wait_until(has_all, f"{topic}-{partition} has {count} records")
