@@ -14,6 +14,7 @@ import requests
 
 import svg
 from figures import short
+from harness.web import get
 from measurement import p99
 
 HEAP, MEMORY = "Heap in use, MB", "Memory, MB"
@@ -113,7 +114,7 @@ def process_figures(pid):
 
 
 def heap_in_use(node):
-    response = requests.get(f"http://{node.settings['ottla.http.listener']}/metrics", timeout=5)
+    response = get(node, "/metrics", timeout=5)
     response.raise_for_status()
     return int(re.search(r"(?m)^ottla_heap_used_bytes (\d+)", response.text)[1]) / 1e6
 

@@ -7,13 +7,13 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-import requests
 from confluent_kafka import OFFSET_END, Consumer, TopicPartition
 
 from bare_client import BareClient
-from harness import Proxy, free_port, wait_for_value
+from harness import Proxy, wait_for_value
 from harness.batches import encode_batch
 from harness.disks import SlowDisk
+from harness.web import get, with_http
 from harness.wire import Connection
 from measurement import milliseconds
 from peers import many_topics
@@ -153,10 +153,10 @@ def bench_metrics(bench):
         with contextlib.ExitStack() as stack:
             for connection in connections[:committers]:
                 stack.enter_context(repeating(commit, connection, pause=0.002))
-            return {"metrics": sum(milliseconds(requests.get, f"http://{http}/metrics") for _ in range(10)) / 10}
+            return {"metrics": sum(milliseconds(get, scraped, "/metrics") for _ in range(10)) / 10}
 
     cluster = distant_brokers(bench, "ottla", delay=0.002)
-    http = cluster.brokers[0].settings["ottla.http.listener"] = f"127.0.0.1:{free_port()}"
+    scraped = with_http(cluster.brokers[0])
     cluster.start()
     cluster.with_topics(t=1).create_topic_on("__consumer_offsets", "1:2:3", 3)
     groups = itertools.cycle([f"g{number}" for number in range(share(bench, 6))])

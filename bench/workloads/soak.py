@@ -5,10 +5,11 @@ import itertools
 import time
 from statistics import median
 
-from harness import free_port, wait_for_value
+from harness import wait_for_value
 from harness.keystores import TLS_LISTENERS, KeyStores
 from harness.load.checked import CheckedLoad, broker_settings
 from harness.paths import TARGET
+from harness.web import with_http
 from measurement import progress
 from samples import DESCRIPTORS, DISK, FILES, HEAP, LATENCY, MEMORY, THREADS, Samples, keeps_growing, label_of, trend
 
@@ -60,9 +61,7 @@ def start_cluster(bench, tier):
     settings = broker_settings(tier) | BOUNDED | TLS_LISTENERS | stores.java("broker")
     peer = bench.peer(settings=settings, brokers=3, controllers=0)
     stores.give_to_clients(peer.cluster, *peer.nodes)
-    for node in peer.nodes:
-        node.settings["ottla.http.listener"] = f"127.0.0.1:{free_port()}"
-    bench.enter_context(peer.cluster)
+    bench.enter_context(with_http(peer.cluster))
     return peer
 
 

@@ -3,7 +3,7 @@
 import ssl
 from concurrent.futures import ProcessPoolExecutor
 
-from harness import free_port, run
+from harness import free_address, run
 from harness.wire import Connection, encode_request
 
 CLIENTS = 4
@@ -64,7 +64,7 @@ def start_peers(bench, key, protocol):
     (bench.dir / "store.pem").write_text(run("cat key.pem certificate.pem", cwd=bench.dir).stdout)
     peers = {}
     for name in bench.peer_names:
-        address = f"127.0.0.1:{free_port()}"
+        address = free_address()
         settings = {
             "listeners": f"PLAINTEXT://127.0.0.1:$port,CONTROLLER://127.0.0.1:$second_port,{protocol}://{address}",
             "ssl.cipher.suites": "TLS_AES_128_GCM_SHA256",

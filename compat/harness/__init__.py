@@ -5,7 +5,7 @@ What is imported here needs only the standard library, so that `compat/kafka` ru
 
 from .cluster import Cluster
 from .kafka import KAFKA, Kafka, kafka_tool
-from .network import Proxy, free_port
+from .network import Proxy, free_address, free_port
 from .node import Node
 from .paths import CACHE, COMPAT, PROGRAMS, ROOT, ottla
 from .process import Process, Program, run

@@ -20,6 +20,10 @@ def free_port(count=1):
             return first
 
 
+def free_address():
+    return f"127.0.0.1:{free_port()}"
+
+
 def _reserve(port):
     # No server uses this address. One on all addresses can still bind the port, because this socket does not listen.
     reservation = socket.socket()

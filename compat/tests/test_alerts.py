@@ -15,10 +15,11 @@ from harness.batches import encode_batch
 from harness.disks import SlowDisk, SmallDisk
 from harness.keystores import KeyStores
 from harness.settings import QUICK_GROUPS, REPLICATED, TWO_DISKS, broker_sessions
+from harness.web import get, with_http
 from harness.wire import Connection, encode_request
 from support import tiered
 from support.flood import flood
-from support.prometheus import ALERTS, DASHBOARD, Prometheus, get, minutes_as_seconds, value, values, with_http
+from support.prometheus import ALERTS, DASHBOARD, Prometheus, minutes_as_seconds, value, values
 
 pytestmark = pytest.mark.needs("prometheus", "kcat")
 

@@ -6,7 +6,7 @@ import re
 import pytest
 import requests
 
-from harness import KAFKA, Node, Process, free_port, wait_for_value, wait_until
+from harness import KAFKA, Node, Process, free_address, wait_for_value, wait_until
 from harness.settings import SHORT_GROUP_SESSIONS, write_properties
 from support.groups import group_states
 from support.handover import SETTINGS
@@ -83,7 +83,7 @@ def test_connect_copies_every_line_although_a_worker_and_the_broker_are_killed(e
 class Worker(Process):
     def __init__(self, node):
         super().__init__("a worker", env={"LOG_LEVEL": "INFO"})
-        self.address = f"127.0.0.1:{free_port()}"
+        self.address = free_address()
         self.url = f"http://{self.address}/connectors"
         self.settings = node.client_config(WORKER) | {"listeners": f"http://{self.address}"}
 

@@ -8,23 +8,19 @@ import ssl
 import pytest
 import requests
 
-from harness import Cluster, Node, free_port, run, wait_for_value, wait_until
+from harness import Cluster, Node, run, wait_for_value, wait_until, web
 from harness.batches import encode_batch
 from harness.keystores import KeyStores
 from harness.settings import REPLICATED, read_properties, write_properties
+from harness.web import with_http
 
 AUTOMATIC = REPLICATED | {"ottla.auto.format.enable": "true"}
 RECORDS = [str(number) for number in range(100)]
 
 
-def with_http(*nodes):
-    for node in nodes:
-        node.settings["ottla.http.listener"] = f"127.0.0.1:{free_port()}"
-
-
 def get(node, path):
     try:
-        return requests.get(f"http://{node.settings['ottla.http.listener']}{path}", timeout=60).text.strip()
+        return web.get(node, path).text.strip()
     except requests.ConnectionError:
         return None
 
@@ -58,7 +54,7 @@ def two_pem_files(keys):
 @pytest.fixture
 def cluster(enter):
     cluster = Cluster(3, 0, AUTOMATIC)
-    with_http(*cluster.nodes)
+    with_http(cluster)
     wait_until_ready(*enter(cluster).nodes)
     cluster.create_topic("t", "--partitions 12")
     cluster.produce("t", RECORDS, "-X sticky.partitioning.linger.ms=0")
@@ -133,7 +129,7 @@ def test_two_lost_disks_give_no_new_cluster_and_the_log_names_the_way_back(clust
 
 def test_empty_nodes_do_not_join_a_leader_and_its_last_follower(enter):
     cluster = Cluster(1, 5, {"ottla.auto.format.enable": "true", "controller.quorum.fetch.timeout.ms": 6000})
-    with_http(*cluster.nodes)
+    with_http(cluster)
     wait_until_ready(*enter(cluster).nodes)
     followers = re.findall(r"(?m)^(\d+).*Follower", cluster.tool("metadata-quorum describe --replication"))
     lost = [cluster.node(int(id)) for id in followers[:3]]
@@ -147,7 +143,7 @@ def test_empty_nodes_do_not_join_a_leader_and_its_last_follower(enter):
 @pytest.mark.needs("kcat")
 def test_the_way_back_works_with_five_controllers_and_a_further_broker(enter):
     cluster = Cluster(1, 5, {"ottla.auto.format.enable": "true"})
-    with_http(*cluster.nodes)
+    with_http(cluster)
     wait_until_ready(*enter(cluster).nodes)
     behind, *lost = cluster.controllers[:4]
     behind.stop()

@@ -9,7 +9,7 @@ import psutil
 import pytest
 from confluent_kafka import KafkaError
 
-from harness import Process, Proxy, free_port, ottla, run, wait_until
+from harness import Process, Proxy, free_address, ottla, run, wait_until
 from harness.wire import Connection
 from support import security
 from support.cargo import build_with_all_features
@@ -41,7 +41,7 @@ def kdc(request, monkeypatch, enter):
     kdc = enter(Process("the KDC"))
     config = kdc.dir / "krb5.conf"
     life = getattr(request, "param", "1h")
-    config.write_text(KRB5_CONF.format(address=f"127.0.0.1:{free_port()}", dir=kdc.dir, life=life))
+    config.write_text(KRB5_CONF.format(address=free_address(), dir=kdc.dir, life=life))
     monkeypatch.setenv("KRB5_CONFIG", str(config))
     monkeypatch.setenv("KRB5_KDC_PROFILE", str(config))
     monkeypatch.setenv("KRB5CCNAME", f"FILE:{kdc.dir}/tickets")

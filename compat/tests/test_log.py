@@ -5,13 +5,13 @@ import json
 import re
 
 import pytest
-import requests
 from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from harness import Cluster, Node, free_port, wait_for_value, wait_until
+from harness import Cluster, Node, wait_for_value, wait_until
 from harness.batches import encode_batch
 from harness.settings import QUICK_GROUPS
+from harness.web import scrape, with_http
 from harness.wire import Connection
 from support import slow
 from support.security import AUTHORIZER
@@ -35,9 +35,8 @@ def only(*nodes, **fields):
     return line
 
 
-def metric(port, name):
-    found = re.search(rf"^{re.escape(name)} (\S+)", requests.get(f"http://127.0.0.1:{port}/metrics").text, re.MULTILINE)
-    return float(found[1]) if found else 0
+def metric(node, name):
+    return dict(scrape(node)).get(name, 0)
 
 
 def test_each_administrative_change_is_logged_once_with_its_client_and_without_secrets(enter, tmp_path):
@@ -170,17 +169,16 @@ def test_restart_beside_many_partitions_takes_at_most_50_lines_on_each_node(ente
 
 
 def test_idle_cluster_logs_nothing(enter):
-    port = free_port()
     often = {"metadata.max.idle.interval.ms": 20, "metadata.log.max.snapshot.interval.ms": 100}
     often |= {"connections.max.idle.ms": 1000, "log.retention.check.interval.ms": 50, "log.initial.task.delay.ms": 0}
     cluster = Cluster(3, 0, often | {"default.replication.factor": 3, "log.cleaner.backoff.ms": 50})
-    cluster.node(1).settings["ottla.http.listener"] = f"127.0.0.1:{port}"
+    first = with_http(cluster.node(1))
     enter(cluster).create_topic("t", "--partitions 3")
     cluster.produce("t", ["first"])
     before = [node.log() for node in cluster.nodes]
     name = "kafka_server_raftmetrics_high_watermark"
-    until = metric(port, name) + 150
-    wait_until(lambda: metric(port, name) > until, "the controller has been idle for a while")
+    until = metric(first, name) + 150
+    wait_until(lambda: metric(first, name) > until, "the controller has been idle for a while")
     assert [node.log() for node in cluster.nodes] == before
 
 
@@ -333,14 +331,13 @@ def test_request_log_can_be_turned_on_and_limited_at_run_time(enter, command, ex
 
 
 def test_errors_are_all_counted_and_logged_once_for_each_client(enter):
-    port = free_port()
-    node = enter(Node(JSON | {"ottla.http.listener": f"127.0.0.1:{port}"}))
+    node = enter(with_http(Node(JSON)))
     admin = AdminClient(node.client_config())
     admin.create_topics([NewTopic("t", 1, config={"max.message.bytes": "100"})])["t"].result(60)
     producer = Producer(node.client_config({"client.id": "greedy"}))
     for _ in range(3):
         producer.produce("t", b"x" * 1000)
         assert producer.flush(60) == 0
-    assert metric(port, 'kafka_network_requestmetrics_errors_total{request="Produce",error="MESSAGE_TOO_LARGE"}') == 3
+    assert metric(node, 'kafka_network_requestmetrics_errors_total{request="Produce",error="MESSAGE_TOO_LARGE"}') == 3
     node.stop()
     only(node, message="Request failed", error="MESSAGE_TOO_LARGE", api="Produce", topics="t", client_id="greedy")

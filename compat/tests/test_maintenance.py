@@ -8,11 +8,11 @@ from pathlib import Path
 
 import psutil
 import pytest
-import requests
 
-from harness import Cluster, Node, free_port, wait_for_value, wait_until
+from harness import Cluster, Node, wait_for_value, wait_until
 from harness.batches import encode_batch
 from harness.disks import SlowDisk
+from harness.web import get, with_http
 from harness.wire import Connection, encode_request
 
 SETTINGS = {
@@ -42,7 +42,7 @@ def brokers(enter, request):
     cluster = Cluster(2, settings=SETTINGS, dir=Path(folder))
     for broker in cluster.brokers:
         broker.disk = SlowDisk.of(broker)
-        broker.http = broker.settings["ottla.http.listener"] = f"127.0.0.1:{free_port()}"
+        with_http(broker)
     return enter(cluster).brokers
 
 
@@ -246,7 +246,7 @@ def test_metrics_do_not_wait_for_commits_and_have_a_limit(brokers, enter):
     wait_for_value(lambda: one.call("OffsetCommit", 7, **commit("a", 6)).topics[0].partitions[0].error_code, 0)
 
     def offsets_and_truncated_metrics():
-        text = requests.get(f"http://{one.http}/metrics", timeout=60).text
+        text = get(one, "/metrics").text
         return text.count("kafka_consumergroup_current_offset{"), re.findall(r"\nottla_metrics_truncated (.*)", text)
 
     assert offsets_and_truncated_metrics() == (6, ["0"])

@@ -8,7 +8,8 @@ import pytest
 from harness import Cluster, Node, wait_for_value, wait_until
 from harness.batches import encode_batch
 from harness.settings import broker_sessions
-from support.prometheus import name_of, scrape, value, values, with_http
+from harness.web import scrape, with_http
+from support.prometheus import name_of, value, values
 
 TEN_RECORDS = encode_batch([(b"key", b"x")] * 10)
 EXPORTER_NAMES = "kafka_(brokers|broker_info|topic_partitions|topic_partition_.*|consumergroup_.*)"

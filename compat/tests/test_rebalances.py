@@ -7,12 +7,12 @@ import threading
 from contextlib import ExitStack, closing, contextmanager
 
 import pytest
-import requests
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
 from harness import KAFKA, Cluster, Node, wait_until
 from harness.settings import QUICK_GROUPS, SHORT_GROUP_SESSIONS
+from harness.web import scrape, with_http
 from harness.wire import Connection
 from support.groups import join
 from support.page import HOSTILE, assert_renders_well
@@ -23,7 +23,6 @@ SETTINGS = {
     **QUICK_GROUPS,
     **SHORT_GROUP_SESSIONS,
     "group.consumer.assignment.interval.ms": 0,
-    "ottla.http.listener": "127.0.0.1:0",
     "transaction.state.log.num.partitions": 1,
     "transaction.abort.timed.out.transaction.cleanup.interval.ms": 100,
 }
@@ -36,7 +35,7 @@ RETURNED = "member returned, probably after it exceeded max.poll.interval.ms"
 
 @pytest.fixture
 def broker():
-    with Node(SETTINGS) as node:
+    with with_http(Node(SETTINGS)) as node:
         node.create_topic("orders", "--partitions 2")
         for partition in 0, 1:
             node.produce("orders", range(20), f"-p {partition}")
@@ -57,15 +56,6 @@ def lines(node, message, **fields):
 def wait_for_line(node, message, count=1, **fields):
     wait_until(lambda: len(lines(node, message, **fields)) >= count, f"the log has {message} with {fields}")
     return lines(node, message, **fields)[-1]
-
-
-def url(node):
-    return node.wait_for_log(r"The page is at (\S+/)")[1]
-
-
-def metrics(node):
-    samples = requests.get(f"{url(node)}metrics").text.splitlines()
-    return dict(line.rsplit(" ", 1) for line in samples if line[0] != "#")
 
 
 def rebalance_findings(node):
@@ -114,7 +104,7 @@ def test_slow_consumer_of_librdkafka_is_named(broker, enter):
     for protocol in PROTOCOLS:
         wait_for_line(broker, "Group rebalanced", 2, group=protocol, kind=protocol, reason=RETURNED, client_id="slow")
     assert_doctor_names_slow_members(broker)
-    assert int(metrics(broker)['ottla_group_rebalances_total{group="consumer"}']) >= 3
+    assert dict(scrape(broker))['ottla_group_rebalances_total{group="consumer"}'] >= 3
 
 
 def test_share_consumer_that_subscribes_again_is_not_called_slow(broker, enter):
@@ -168,26 +158,26 @@ def test_rolling_deployment_has_a_line_for_each_step_and_does_not_alarm_the_doct
         start(3)
     assert [(line["reason"], line["members"]) for line in lines(broker, "Group rebalanced")] == steps
     assert not rebalance_findings(broker)
-    samples = metrics(broker)
-    assert samples[f'kafka_consumergroup_members{{consumergroup="{protocol}"}}'] == "3"
-    assert samples[f'ottla_group_rebalances_total{{group="{protocol}"}}'] == "9"
-    assert samples[f'kafka_server_group_coordinator_metrics_group_count{{protocol="{protocol}"}}'] == "1"
+    samples = dict(scrape(broker))
+    assert samples[f'kafka_consumergroup_members{{consumergroup="{protocol}"}}'] == 3
+    assert samples[f'ottla_group_rebalances_total{{group="{protocol}"}}'] == 9
+    assert samples[f'kafka_server_group_coordinator_metrics_group_count{{protocol="{protocol}"}}'] == 1
     stable, rebalances = {
         "classic": ("kafka_coordinator_group_groupmetadatamanager_numgroupsstable", "group_completed"),
         "consumer": ('kafka_server_group_coordinator_metrics_consumer_group_count{state="stable"}', "consumer_group"),
     }[protocol]
-    assert samples[stable] == "1"
-    assert samples[f"kafka_server_group_coordinator_metrics_{rebalances}_rebalance_count"] == "9"
+    assert samples[stable] == 1
+    assert samples[f"kafka_server_group_coordinator_metrics_{rebalances}_rebalance_count"] == 9
 
 
 @pytest.mark.needs("chromium")
 def test_page_of_each_node_shows_the_rebalances(page, enter):
-    cluster = enter(Cluster(brokers=2, settings=SETTINGS))
+    cluster = enter(with_http(Cluster(brokers=2, settings=SETTINGS)))
     cluster.create_topic("orders", "--partitions 2")
     cluster.produce("orders", range(20))
     enter(consuming(cluster, "classic", HOSTILE, pause=3))
     for node in cluster.brokers:
-        page.tab.goto(f"{url(node)}#group/classic")
+        page.tab.goto(f"{node.page_url()}#group/classic")
         page.shows("#rebalances tr", "member joined", HOSTILE, "at 127.0.0.1")
         page.shows("#rebalances tr", f"{RETURNED} (2 s)")
     assert_renders_well(page)

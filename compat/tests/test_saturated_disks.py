@@ -8,8 +8,9 @@ from harness import Node, wait_for_value, wait_until
 from harness.batches import encode_batch
 from harness.disks import SlowDisk
 from harness.settings import TWO_DISKS
+from harness.web import with_http
 from support.flood import flood
-from support.prometheus import value, values, with_http
+from support.prometheus import value, values
 
 MB = 1_000_000
 

@@ -6,7 +6,7 @@ import re
 import pytest
 import requests
 
-from harness import Cluster, free_port, ottla, wait_until
+from harness import Cluster, free_address, ottla, wait_until
 from harness.load.checked import CheckedLoad, broker_settings
 from support.earlier_builds import earlier_build
 
@@ -52,7 +52,7 @@ class Schemas:
     """Turns on the registry of each node, and remembers the ids that they have given."""
 
     def __init__(self, cluster):
-        self.addresses = [f"127.0.0.1:{free_port()}" for _ in cluster.nodes]
+        self.addresses = [free_address() for _ in cluster.nodes]
         for node, address in zip(cluster.nodes, self.addresses):
             node.settings["ottla.schema.registry.listeners"] = address
         # By subject and version: the id, and the request that has registered it.

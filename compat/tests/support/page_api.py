@@ -6,8 +6,7 @@ from harness import wait_until
 
 
 def post_to_page(node, name, **body):
-    url = node.wait_for_log(r"The page is at (\S+) ")[1]
-    return requests.post(f"{url}api/{name}", json=body, timeout=60)
+    return requests.post(f"{node.page_url()}api/{name}", json=body, timeout=60)
 
 
 def search_answers(broker, **query):

@@ -6,32 +6,12 @@ import re
 import requests
 import yaml
 
-from harness import ROOT, free_port, wait_for_value, wait_until
+from harness import ROOT, free_address, wait_for_value, wait_until
 from harness.process import Server
+from harness.web import nodes_of, scrape
 
 ALERTS = ROOT / "packages/helm/alerts.yaml"
 DASHBOARD = ROOT / "packages/helm/dashboard.json"
-
-
-def with_http(target):
-    """Gives a node, or all nodes of a cluster, an HTTP listener at `node.http`. Call this before the start."""
-    for node in nodes_of(target):
-        node.http = node.settings["ottla.http.listener"] = f"127.0.0.1:{free_port()}"
-    return target
-
-
-def nodes_of(target):
-    return getattr(target, "nodes", [target])
-
-
-def get(node, path):
-    return requests.get(f"http://{node.http}{path}", timeout=60)
-
-
-def scrape(*nodes):
-    """Pairs of a series, which is a name with its labels, and its value."""
-    lines = [line for node in nodes for line in get(node, "/metrics").text.splitlines() if line[0] != "#"]
-    return [(series, float(value)) for series, value in (line.rsplit(" ", 1) for line in lines)]
 
 
 def values(name, *nodes):
@@ -61,7 +41,7 @@ class Prometheus(Server):
     def __init__(self, target):
         super().__init__("prometheus")
         self.targets = [node.http for node in nodes_of(target)]
-        self.address = f"127.0.0.1:{free_port()}"
+        self.address = free_address()
 
     def start(self):
         (self.dir / "alerts.yaml").write_text(minutes_as_seconds(ALERTS.read_text()))
