@@ -3,7 +3,7 @@
 use crate::cluster::{PORT, brokers};
 use ottla_client::peers::connection::Connection;
 use ottla_config::voters::Address;
-use ottla_messages::Message;
+use ottla_messages::Request;
 use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
 use ottla_messages::find_coordinator_response::FindCoordinatorResponse;
 use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
@@ -57,7 +57,7 @@ impl Client {
         Connection::open(&address, &Security::None, &self.id, TIMEOUT).await
     }
 
-    pub async fn ask<Q: Message, A: Message>(&mut self, node: i32, request: &Q, version: i16) -> io::Result<A> {
+    pub async fn ask<Q: Request>(&mut self, node: i32, request: &Q, version: i16) -> io::Result<Q::Answer> {
         if !self.connections.contains_key(&node) {
             let opened = self.connect(node).await?;
             self.connections.insert(node, opened);

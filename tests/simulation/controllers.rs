@@ -15,7 +15,6 @@ use ottla_messages::remove_raft_voter_request::RemoveRaftVoterRequest;
 use ottla_messages::remove_raft_voter_response::RemoveRaftVoterResponse;
 use ottla_messages::vote_request;
 use ottla_messages::vote_request::{PartitionData as Candidacy, VoteRequest};
-use ottla_messages::vote_response::VoteResponse;
 use ottla_system::simulated::hosts::HostId;
 use ottla_system::simulated::random;
 use ottla_types::Uuid;
@@ -296,7 +295,7 @@ pub async fn ask_as_rival(voter: HostId, mut candidacy: Candidacy) {
     };
     let mut client = Client::new("rival", "");
     client.port = CONTROLLER_PORT;
-    while client.ask::<_, VoteResponse>(voter.into(), &request, 2).await.is_err() {
+    while client.ask(voter.into(), &request, 2).await.is_err() {
         sleep(Duration::from_millis(100)).await;
     }
 }

@@ -6,9 +6,8 @@ use crate::topics::{Keeping, Partition, Topic};
 use crate::writers::request;
 use bytes::Bytes;
 use ottla_messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
-use ottla_messages::delete_records_response::DeleteRecordsResponse;
 use ottla_messages::produce_request::PartitionProduceData;
-use ottla_messages::produce_response::{PartitionProduceResponse, ProduceResponse};
+use ottla_messages::produce_response::PartitionProduceResponse;
 use ottla_messages::writer::Records;
 use ottla_records::compress::Compression;
 use ottla_records::control::EndMarker;
@@ -269,7 +268,7 @@ impl Mirrored {
         request.ottla_is_restore = true;
         request.ottla_mirror_sources = vec![SOURCE.into()];
         request.topic_data[0].partition_data = data;
-        let answer = client.ask::<_, ProduceResponse>(leader, &request, 12).await;
+        let answer = client.ask(leader, &request, 12).await;
         let topics = answer.into_iter().flat_map(|answer| answer.responses);
         topics.flat_map(|topic| topic.partition_responses).collect()
     }
@@ -316,7 +315,7 @@ impl Mirrored {
             timeout_ms: 1_000,
         };
         let leader = client.leader(index).await;
-        let answer = client.ask::<_, DeleteRecordsResponse>(leader, &request, 2).await.ok();
+        let answer = client.ask(leader, &request, 2).await.ok();
         let code = answer.and_then(|answer| Some(answer.topics.first()?.partitions.first()?.error_code));
         let partition = self.topic.partition(index);
         history.note(format_args!("{partition} is to begin at {offset}: error {code:?}"));

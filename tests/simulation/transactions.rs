@@ -9,7 +9,6 @@ use crate::late::{Late, Request};
 use crate::run::Focus;
 use crate::topics::{NUMBERS, PARTS, Partition};
 use crate::writers::{batch, produced};
-use ottla_messages::Message;
 use ottla_messages::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
 use ottla_messages::add_offsets_to_txn_response::AddOffsetsToTxnResponse;
 use ottla_messages::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
@@ -352,13 +351,13 @@ impl Transactional {
     }
 
     /// Repeats a request until the coordinator of this kind accepts it. `code` finds the error code in a response.
-    async fn ask<Q: Message, A: Message>(
+    async fn ask<Q: ottla_messages::Request>(
         &self,
         client: &mut Client,
         kind: i8,
         (request, version): (&Q, i16),
-        code: impl Fn(&A) -> Option<i16>,
-    ) -> Result<A, GivenUp> {
+        code: impl Fn(&Q::Answer) -> Option<i16>,
+    ) -> Result<Q::Answer, GivenUp> {
         let since = Instant::now();
         loop {
             let coordinator = client.coordinator(&self.name, kind).await;

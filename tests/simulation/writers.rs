@@ -161,7 +161,7 @@ impl Writer {
                 acks: 1,
                 ..request(self.partition.topic, [(self.partition.index, batch)])
             };
-            if client.ask::<_, ProduceResponse>(leader, &request, 12).await.is_err() {
+            if client.ask(leader, &request, 12).await.is_err() {
                 return;
             }
         }

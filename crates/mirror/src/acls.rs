@@ -8,11 +8,8 @@ use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_config::mirror::ACLS;
 use ottla_messages::create_acls_request::{AclCreation, CreateAclsRequest};
-use ottla_messages::create_acls_response::CreateAclsResponse;
 use ottla_messages::describe_acls_request::DescribeAclsRequest;
-use ottla_messages::describe_acls_response::DescribeAclsResponse;
 use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
-use ottla_messages::describe_configs_response::DescribeConfigsResponse;
 use std::collections::HashSet;
 
 /// Matches every resource type, pattern type, operation and permission.
@@ -155,7 +152,7 @@ pub(crate) async fn copy(
         let request = CreateAclsRequest {
             creations: creations.to_vec(),
         };
-        let response: CreateAclsResponse = target.ask("createAcls", To::Anyone, &request).await?;
+        let response = target.ask("createAcls", To::Anyone, &request).await?;
         for result in response.results {
             ClientError::check(result.error_code, result.error_message.as_deref())
                 .map_err(|failure| in_the("target", &failure))?;
@@ -181,7 +178,7 @@ async fn may_allow_everyone(client: &mut Client) -> bool {
         }],
         ..DescribeConfigsRequest::default()
     };
-    let response: Result<DescribeConfigsResponse, _> = client.ask("describeConfigs", To::Node(broker), &request).await;
+    let response = client.ask("describeConfigs", To::Node(broker), &request).await;
     let configs = response
         .ok()
         .and_then(|mut response| response.results.pop())
@@ -204,7 +201,7 @@ async fn describe(client: &mut Client) -> Result<Vec<AclCreation>, ClientError> 
         operation: ANY,
         permission_type: ANY,
     };
-    let response: DescribeAclsResponse = client.ask("describeAcls", To::Anyone, &request).await?;
+    let response = client.ask("describeAcls", To::Anyone, &request).await?;
     ClientError::check(
         response.error_code,
         response.error_message.as_deref().filter(|text| !text.is_empty()),

@@ -11,9 +11,7 @@ use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::by_topic;
 use ottla_client::client::{Client, To};
 use ottla_messages::describe_log_dirs_request::{DescribableLogDirTopic, DescribeLogDirsRequest};
-use ottla_messages::describe_log_dirs_response::DescribeLogDirsResponse;
 use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
-use ottla_messages::metadata_response::MetadataResponse;
 use std::collections::BTreeMap;
 
 /// A mirror that pauses for longer than `delete.retention.ms` may have to copy a compacted topic again.
@@ -133,7 +131,7 @@ async fn missing_rights(
         include_topic_authorized_operations: true,
         ..MetadataRequest::default()
     };
-    let response: MetadataResponse = client.ask("describeTopics", To::Anyone, &request).await?;
+    let response = client.ask("describeTopics", To::Anyone, &request).await?;
     let told = response
         .topics
         .into_iter()
@@ -167,7 +165,7 @@ async fn sizes(source: &mut Client, status: &Status) -> Result<BTreeMap<String, 
     };
     let mut largest = BTreeMap::new();
     for (broker, _) in source.brokers("listNodes").await? {
-        let response: DescribeLogDirsResponse = source.ask("describeLogDirs", To::Node(broker), &request).await?;
+        let response = source.ask("describeLogDirs", To::Node(broker), &request).await?;
         for topic in response.results.iter().flat_map(|dir| &dir.topics) {
             for partition in &topic.partitions {
                 let size = largest

@@ -7,7 +7,6 @@ use ottla_client::client::offsets::{self, StableOffsets};
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{Client, To};
 use ottla_messages::describe_groups_request::DescribeGroupsRequest;
-use ottla_messages::describe_groups_response::DescribeGroupsResponse;
 use ottla_types::{ErrorCode, Offset};
 use std::collections::BTreeMap;
 
@@ -111,7 +110,7 @@ pub(crate) async fn are_hidden(source: &mut Client) -> Result<bool, ClientError>
         groups: vec!["any-group".into()],
         ..DescribeGroupsRequest::default()
     };
-    let response: Result<DescribeGroupsResponse, _> = source.ask("describeGroups", To::Anyone, &request).await;
+    let response = source.ask("describeGroups", To::Anyone, &request).await;
     let groups = response.map_err(|failure| in_the("source", &failure))?.groups;
     let denied = ErrorCode::GroupAuthorizationFailed.code();
     Ok(groups.iter().any(|group| group.error_code == denied))

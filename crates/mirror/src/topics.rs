@@ -14,15 +14,11 @@ use ottla_config::keys;
 use ottla_config::mirror::{ACLS, FIRST_ENDS, PROMOTED, PROMOTING, SOURCE};
 use ottla_config::voters::Address;
 use ottla_messages::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
-use ottla_messages::create_partitions_response::CreatePartitionsResponse;
 use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
-use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
-use ottla_messages::describe_configs_response::DescribeConfigsResponse;
 use ottla_messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
-use ottla_messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
 use ottla_types::{ErrorCode, Offset, PartitionId, Uuid};
 use std::collections::BTreeMap;
 
@@ -242,7 +238,7 @@ impl Survey {
         }
         outcomes.extend(alter_configs(target, &changes).await?);
         if !request.topics.is_empty() {
-            let response: CreatePartitionsResponse = target.ask("createPartitions", To::Anyone, &request).await?;
+            let response = target.ask("createPartitions", To::Anyone, &request).await?;
             outcomes.extend(
                 response
                     .results
@@ -280,7 +276,7 @@ impl Survey {
             if settings.replication_factor.is_none() {
                 // A broker that is down for a moment must not lower the factor.
                 let brokers = i16::try_from(target.cluster(true).await?.brokers.len()).unwrap_or(i16::MAX);
-                let tried: CreateTopicsResponse = target.ask("createTopics", To::Anyone, &request).await?;
+                let tried = target.ask("createTopics", To::Anyone, &request).await?;
                 let default = tried
                     .topics
                     .iter()
@@ -292,7 +288,7 @@ impl Survey {
                 }
             }
             request.validate_only = ends.is_none();
-            let response: CreateTopicsResponse = target.ask("createTopics", To::Anyone, &request).await?;
+            let response = target.ask("createTopics", To::Anyone, &request).await?;
             // Another mirror may have been faster, or the metadata was old.
             let created = response
                 .topics
@@ -352,8 +348,7 @@ pub(crate) async fn alter_configs(client: &mut Client, changes: &Changes) -> Res
             resources: resources.to_vec(),
             validate_only: false,
         };
-        let response: IncrementalAlterConfigsResponse =
-            client.ask("incrementalAlterConfigs", To::Anyone, &request).await?;
+        let response = client.ask("incrementalAlterConfigs", To::Anyone, &request).await?;
         outcomes.extend(
             response
                 .responses
@@ -415,7 +410,7 @@ async fn describe(
             resources: resources.collect(),
             ..DescribeConfigsRequest::default()
         };
-        let response: DescribeConfigsResponse = client.ask("describeConfigs", To::Anyone, &request).await?;
+        let response = client.ask("describeConfigs", To::Anyone, &request).await?;
         for result in response.results {
             let Some((name, topic)) = found.remove_entry(result.resource_name.as_str()) else {
                 continue;

@@ -6,7 +6,6 @@ use ottla_client::client::To;
 use ottla_client::client::failure::ClientError;
 use ottla_decisions::auth::resource::{Operation, PatternType, Permission, ResourceType};
 use ottla_messages::describe_acls_request::DescribeAclsRequest;
-use ottla_messages::describe_acls_response::DescribeAclsResponse;
 use ottla_types::ErrorCode;
 use serde::Serialize;
 
@@ -39,7 +38,7 @@ pub async fn list(cluster: &mut Cluster) -> Answer {
         operation: Operation::Any.code(),
         permission_type: Permission::Any.code(),
     };
-    let answer: DescribeAclsResponse = cluster.client.ask("describeAcls", To::Anyone, &request).await?;
+    let answer = cluster.client.ask("describeAcls", To::Anyone, &request).await?;
     let enabled = answer.error_code != ErrorCode::SecurityDisabled.code();
     if enabled {
         ClientError::check(answer.error_code, None)?;

@@ -7,12 +7,11 @@ use crate::{Answer, to_json};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{TopicPartition, list_offsets};
-use ottla_messages::Message;
 use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
 use ottla_messages::describe_log_dirs_response::DescribeLogDirsResponse;
 use ottla_messages::list_offsets_request::ListOffsetsRequest;
-use ottla_messages::list_offsets_response::ListOffsetsResponse;
 use ottla_messages::metadata_response::MetadataResponseTopic;
+use ottla_messages::{Message, Request};
 use ottla_search::Piece;
 use ottla_types::{ErrorCode, NodeId, Offset};
 use serde::Serialize;
@@ -50,7 +49,7 @@ impl Cluster {
     }
 
     /// Sends a request in a version up to `last`. Returns `None` if the broker does not answer.
-    pub async fn ask<Q: Message, A: Message>(&mut self, broker: NodeId, last: i16, request: &Q) -> Option<A> {
+    pub async fn ask<Q: Request>(&mut self, broker: NodeId, last: i16, request: &Q) -> Option<Q::Answer> {
         if self.silent.contains(&broker) {
             return None;
         }
@@ -126,8 +125,7 @@ impl Cluster {
         let mut offsets = Offsets::new();
         for (leader, partitions) in by_leader {
             let request = list_offsets(partitions);
-            let answer: Option<ListOffsetsResponse> =
-                self.ask(leader, ListOffsetsRequest::LAST_VERSION, &request).await;
+            let answer = self.ask(leader, ListOffsetsRequest::LAST_VERSION, &request).await;
             for topic in answer.into_iter().flat_map(|answer| answer.topics) {
                 for found in topic.partitions {
                     self.lacks_offsets |= found.error_code != 0;
@@ -154,8 +152,7 @@ impl Cluster {
             ottla_include_integrity: true,
         };
         for broker in brokers {
-            let answer: Option<DescribeLogDirsResponse> =
-                self.ask(broker, DescribeLogDirsRequest::LAST_VERSION, &request).await;
+            let answer = self.ask(broker, DescribeLogDirsRequest::LAST_VERSION, &request).await;
             dirs.extend(answer.map(|answer| (broker, answer)));
         }
         dirs

@@ -14,18 +14,14 @@ use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
 use ottla_messages::Message;
 use ottla_messages::consumer_group_describe_request::ConsumerGroupDescribeRequest;
-use ottla_messages::consumer_group_describe_response::ConsumerGroupDescribeResponse;
 use ottla_messages::consumer_protocol_assignment::ConsumerProtocolAssignment;
 use ottla_messages::describe_groups_request::DescribeGroupsRequest;
-use ottla_messages::describe_groups_response::{DescribeGroupsResponse, DescribedGroupMember};
+use ottla_messages::describe_groups_response::DescribedGroupMember;
 use ottla_messages::list_groups_request::ListGroupsRequest;
-use ottla_messages::list_groups_response::{ListGroupsResponse, ListedGroup};
+use ottla_messages::list_groups_response::ListedGroup;
 use ottla_messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
-use ottla_messages::offset_fetch_response::OffsetFetchResponse;
 use ottla_messages::share_group_describe_request::ShareGroupDescribeRequest;
-use ottla_messages::share_group_describe_response::ShareGroupDescribeResponse;
 use ottla_messages::streams_group_describe_request::StreamsGroupDescribeRequest;
-use ottla_messages::streams_group_describe_response::StreamsGroupDescribeResponse;
 use ottla_messages::wire::Reader;
 use ottla_system::Instant;
 use ottla_types::{NodeId, Timestamp};
@@ -272,7 +268,7 @@ async fn survey(cluster: &mut Cluster, only: Option<&str>) -> Result<(Groups, Of
 /// The groups that a broker coordinates, without members and offsets.
 async fn list_of_broker(cluster: &mut Cluster, broker: NodeId) -> Groups {
     let request = ListGroupsRequest::default();
-    let answer: Option<ListGroupsResponse> = cluster.ask(broker, ListGroupsRequest::LAST_VERSION, &request).await;
+    let answer = cluster.ask(broker, ListGroupsRequest::LAST_VERSION, &request).await;
     let Some(answer) = answer.filter(|answer| answer.error_code == 0) else {
         cluster.note_silent(broker);
         return Groups::new();
@@ -300,7 +296,7 @@ async fn add_offsets(cluster: &mut Cluster, broker: NodeId, groups: &mut Groups)
         groups: groups.keys().map(whole).collect(),
         ..OffsetFetchRequest::default()
     };
-    let answer: Option<OffsetFetchResponse> = cluster.ask(broker, WITH_NAMES, &request).await;
+    let answer = cluster.ask(broker, WITH_NAMES, &request).await;
     for fetched in answer.into_iter().flat_map(|answer| answer.groups) {
         let Some(group) = groups.get_mut(&fetched.group_id) else {
             continue;
@@ -331,7 +327,7 @@ async fn add_consumer_members(cluster: &mut Cluster, broker: NodeId, groups: &mu
         return;
     }
     let last = ConsumerGroupDescribeRequest::LAST_VERSION;
-    let answer: Option<ConsumerGroupDescribeResponse> = cluster.ask(broker, last, &request).await;
+    let answer = cluster.ask(broker, last, &request).await;
     for described in answer.into_iter().flat_map(|answer| answer.groups) {
         let Some(group) = groups.get_mut(&described.group_id) else {
             continue;
@@ -359,7 +355,7 @@ async fn add_share_members(cluster: &mut Cluster, broker: NodeId, groups: &mut G
         return;
     }
     let last = ShareGroupDescribeRequest::LAST_VERSION;
-    let answer: Option<ShareGroupDescribeResponse> = cluster.ask(broker, last, &request).await;
+    let answer = cluster.ask(broker, last, &request).await;
     for described in answer.into_iter().flat_map(|answer| answer.groups) {
         let Some(group) = groups.get_mut(&described.group_id) else {
             continue;
@@ -397,7 +393,7 @@ async fn add_streams_members(cluster: &mut Cluster, broker: NodeId, groups: &mut
     if request.group_ids.is_empty() {
         return;
     }
-    let answer: Option<StreamsGroupDescribeResponse> = cluster.ask(broker, 0, &request).await;
+    let answer = cluster.ask(broker, 0, &request).await;
     for described in answer.into_iter().flat_map(|answer| answer.groups) {
         let Some(group) = groups.get_mut(&described.group_id) else {
             continue;
@@ -440,7 +436,7 @@ async fn add_classic_members(cluster: &mut Cluster, broker: NodeId, groups: &mut
         return;
     }
     let last = DescribeGroupsRequest::LAST_VERSION;
-    let answer: Option<DescribeGroupsResponse> = cluster.ask(broker, last, &request).await;
+    let answer = cluster.ask(broker, last, &request).await;
     let mut room = MAX_ASSIGNED;
     for described in answer.into_iter().flat_map(|answer| answer.groups) {
         let Some(group) = groups.get_mut(&described.group_id) else {

@@ -3,7 +3,7 @@
 use crate::cluster::Cluster;
 use ottla_messages::Message;
 use ottla_messages::describe_groups_request::DescribeGroupsRequest;
-use ottla_messages::describe_groups_response::{DescribeGroupsResponse, RebalanceCause};
+use ottla_messages::describe_groups_response::RebalanceCause;
 use ottla_types::{NodeId, Timestamp};
 use serde::Serialize;
 
@@ -39,7 +39,7 @@ pub async fn of_group(cluster: &mut Cluster, coordinator: NodeId, id: &str, now:
         ..DescribeGroupsRequest::default()
     };
     let last = DescribeGroupsRequest::LAST_VERSION;
-    let answer: Option<DescribeGroupsResponse> = cluster.ask(coordinator, last, &request).await;
+    let answer = cluster.ask(coordinator, last, &request).await;
     let groups = answer.into_iter().flat_map(|answer| answer.groups);
     let rebalances = groups.flat_map(|group| group.ottla_rebalances).map(|known| Rebalance {
         began: now.saturating_sub(known.age_ms),

@@ -8,11 +8,9 @@ use ottla_messages::Message;
 use ottla_messages::describe_share_group_offsets_request::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
 };
-use ottla_messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponse;
 use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
-use ottla_messages::find_coordinator_response::FindCoordinatorResponse;
 use ottla_messages::read_share_group_state_request::{PartitionData, ReadShareGroupStateRequest, ReadStateData};
-use ottla_messages::read_share_group_state_response::{ReadShareGroupStateResponse, StateBatch};
+use ottla_messages::read_share_group_state_response::StateBatch;
 use ottla_types::{NodeId, Offset, Uuid};
 use std::collections::BTreeMap;
 
@@ -49,7 +47,7 @@ pub async fn partitions(
         groups: ids.into_iter().map(whole).collect(),
     };
     let last = DescribeShareGroupOffsetsRequest::LAST_VERSION;
-    let answer: Option<DescribeShareGroupOffsetsResponse> = cluster.ask(broker, last, &request).await;
+    let answer = cluster.ask(broker, last, &request).await;
     for group in answer.into_iter().flat_map(|answer| answer.groups) {
         let partitions: &mut SharePartitions = all.entry(group.group_id).or_default();
         for topic in &group.topics {
@@ -78,7 +76,7 @@ pub async fn add_redeliveries(cluster: &mut Cluster, broker: NodeId, group: &str
             group_id: group.into(),
             topics,
         };
-        let answer: Option<ReadShareGroupStateResponse> = cluster.ask(coordinator, 0, &request).await;
+        let answer = cluster.ask(coordinator, 0, &request).await;
         for topic in answer.into_iter().flat_map(|answer| answer.results) {
             for state in topic.partitions.iter().filter(|state| state.error_code == 0) {
                 let waiting = state
@@ -114,7 +112,7 @@ async fn by_coordinator(
         ..Default::default()
     };
     let last = FindCoordinatorRequest::LAST_VERSION;
-    let answer: Option<FindCoordinatorResponse> = cluster.ask(broker, last, &request).await;
+    let answer = cluster.ask(broker, last, &request).await;
     let mut requests = BTreeMap::<NodeId, Vec<ReadStateData>>::new();
     for found in answer.into_iter().flat_map(|answer| answer.coordinators) {
         if let Some(key) = ShareKey::parse(&found.key).filter(|_| found.error_code == 0) {

@@ -7,7 +7,6 @@ use ottla_client::client::To;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{EARLIEST, EARLIEST_LOCAL, LATEST, TopicPartition};
 use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
-use ottla_messages::describe_configs_response::DescribeConfigsResponse;
 use ottla_messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use ottla_types::NodeId;
 use serde::Serialize;
@@ -226,7 +225,7 @@ async fn configs(cluster: &mut Cluster, name: &str) -> Result<Option<Vec<ConfigE
         }],
         ..DescribeConfigsRequest::default()
     };
-    let answer: DescribeConfigsResponse = cluster.client.ask("describeConfigs", To::Anyone, &request).await?;
+    let answer = cluster.client.ask("describeConfigs", To::Anyone, &request).await?;
     let Some(result) = answer.results.iter().find(|result| result.error_code == 0) else {
         return Ok(None);
     };

@@ -6,7 +6,7 @@ use ottla_client::client::consumer::chunk::AbortedTransactions;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use ottla_messages::fetch_response::{AbortedTransaction, FetchResponse};
+use ottla_messages::fetch_response::AbortedTransaction;
 use ottla_messages::writer::Records;
 use ottla_records::{Batch, batches};
 use ottla_types::{ErrorCode, NodeId, Offset};
@@ -73,7 +73,7 @@ impl Piece {
     }
 
     async fn ask(client: &mut Client, leader: NodeId, request: &FetchRequest) -> Result<Piece, ClientError> {
-        let response: FetchResponse = client.ask_leader(WITH_NAMES, "fetch", leader, request).await?;
+        let response = client.ask_leader(WITH_NAMES, "fetch", leader, request).await?;
         ClientError::check(response.error_code, None)?;
         let throttled = || {
             ClientError::new(

@@ -9,9 +9,7 @@ use crate::{Bootstrap, connect, java_exceptions, print_line};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_messages::unregister_broker_request::UnregisterBrokerRequest;
-use ottla_messages::unregister_broker_response::UnregisterBrokerResponse;
 use ottla_messages::unregister_controller_request::UnregisterControllerRequest;
-use ottla_messages::unregister_controller_response::UnregisterControllerResponse;
 use ottla_types::ErrorCode;
 
 #[rustfmt::skip]
@@ -107,14 +105,14 @@ async fn id(client: &mut Client) -> Result<(), ClientError> {
 
 async fn unregister_broker(client: &mut Client, broker_id: i32) -> Result<(), ClientError> {
     let request = UnregisterBrokerRequest { broker_id };
-    let answer: UnregisterBrokerResponse = client.ask("unregisterBroker", To::Anyone, &request).await?;
+    let answer = client.ask("unregisterBroker", To::Anyone, &request).await?;
     ClientError::check(answer.error_code, answer.error_message.as_deref())
 }
 
 /// Removes the registration of a controller (KIP-1312). The voters of the quorum stay the same.
 pub async fn unregister_controller(client: &mut Client, controller_id: i32) -> Result<(), ClientError> {
     let request = UnregisterControllerRequest { controller_id };
-    let answer: UnregisterControllerResponse = client.ask("unregisterController", To::Anyone, &request).await?;
+    let answer = client.ask("unregisterController", To::Anyone, &request).await?;
     ClientError::check(answer.error_code, answer.error_message.as_deref())
 }
 

@@ -14,15 +14,11 @@ use bytes::Bytes;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_decisions::auth::tokens::parts;
-use ottla_messages::Message;
 use ottla_messages::create_delegation_token_request::{CreatableRenewers, CreateDelegationTokenRequest};
-use ottla_messages::create_delegation_token_response::CreateDelegationTokenResponse;
 use ottla_messages::describe_delegation_token_request::{DescribeDelegationTokenOwner, DescribeDelegationTokenRequest};
-use ottla_messages::describe_delegation_token_response::DescribeDelegationTokenResponse;
 use ottla_messages::expire_delegation_token_request::ExpireDelegationTokenRequest;
-use ottla_messages::expire_delegation_token_response::ExpireDelegationTokenResponse;
 use ottla_messages::renew_delegation_token_request::RenewDelegationTokenRequest;
-use ottla_messages::renew_delegation_token_response::RenewDelegationTokenResponse;
+use ottla_messages::{Message, Request};
 use ottla_types::Timestamp;
 
 #[rustfmt::skip]
@@ -165,7 +161,7 @@ fn listed(principals: &[String]) -> String {
     format!("[{}]", principals.join(", "))
 }
 
-async fn ask<Q: Message, A: Message>(client: &mut Client, call: &str, request: &Q) -> Result<A, ToolExit> {
+async fn ask<Q: Request>(client: &mut Client, call: &str, request: &Q) -> Result<Q::Answer, ToolExit> {
     client.ask(call, To::Anyone, request).await.map_err(refused)
 }
 
@@ -198,7 +194,7 @@ async fn create(client: &mut Client, options: &Options) -> Result<(), ToolExit> 
             .collect(),
         max_lifetime_ms,
     };
-    let made: CreateDelegationTokenResponse = ask(client, "createDelegationToken", &request).await?;
+    let made = ask(client, "createDelegationToken", &request).await?;
     ClientError::check(made.error_code, None).map_err(refused)?;
     print_line(format_args!(
         "Created delegation token with tokenId : {}",
@@ -234,7 +230,7 @@ async fn renew(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
         "Calling renew token operation with hmac :{text} , renew-time-period :{renew_period_ms}"
     ));
     let request = RenewDelegationTokenRequest { hmac, renew_period_ms };
-    let answer: RenewDelegationTokenResponse = ask(client, "renewDelegationToken", &request).await?;
+    let answer = ask(client, "renewDelegationToken", &request).await?;
     ClientError::check(answer.error_code, None).map_err(refused)?;
     let until = minute(answer.expiry_timestamp_ms);
     print_without_newline(&format!("Completed renew operation. New expiry date : {until}"));
@@ -252,7 +248,7 @@ async fn expire(client: &mut Client, options: &Options) -> Result<(), ToolExit> 
         hmac,
         expiry_time_period_ms,
     };
-    let answer: ExpireDelegationTokenResponse = ask(client, "expireDelegationToken", &request).await?;
+    let answer = ask(client, "expireDelegationToken", &request).await?;
     ClientError::check(answer.error_code, None).map_err(refused)?;
     let until = minute(answer.expiry_timestamp_ms);
     print_without_newline(&format!("Completed expire operation. New expiry date : {until}"));
@@ -281,7 +277,7 @@ async fn describe(client: &mut Client, options: &Options) -> Result<(), ToolExit
     let request = DescribeDelegationTokenRequest {
         owners: Some(owners.collect()),
     };
-    let answer: DescribeDelegationTokenResponse = ask(client, "describeDelegationToken", &request).await?;
+    let answer = ask(client, "describeDelegationToken", &request).await?;
     ClientError::check(answer.error_code, None).map_err(refused)?;
     print_without_newline(&format!("Total number of tokens : {}", answer.tokens.len()));
     let rows = answer.tokens.into_iter().map(|token| {

@@ -20,7 +20,6 @@ use ottla_client::client::{Client, To};
 use ottla_config::Properties;
 use ottla_config::value::java_double;
 use ottla_messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
-use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_records::build::RecordHeader;
 use ottla_system as system;
 use ottla_system::Instant;
@@ -236,7 +235,7 @@ async fn partitions(mut client: Client, topic: &str) -> Result<i32, ClientError>
         }],
         ..CreateTopicsRequest::default()
     };
-    let answer: CreateTopicsResponse = client.ask("createTopics", To::Anyone, &request).await?;
+    let answer = client.ask("createTopics", To::Anyone, &request).await?;
     for topic in &answer.topics {
         let created = ClientError::check(topic.error_code, topic.error_message.as_deref());
         created.inspect_err(|_| print_line(format_args!("Creation of topic {} failed", topic.name)))?;

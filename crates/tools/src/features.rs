@@ -17,7 +17,6 @@ use ottla_decisions::metadata::feature::METADATA_VERSION;
 use ottla_messages::api_versions_request::ApiVersionsRequest;
 use ottla_messages::api_versions_response::ApiVersionsResponse;
 use ottla_messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
-use ottla_messages::update_features_response::UpdateFeaturesResponse;
 use ottla_node::format::features;
 use ottla_node::format::features::FEATURES;
 use std::collections::BTreeMap;
@@ -240,7 +239,7 @@ async fn update(client: &mut Client, arguments: &Arguments, levels: &Levels, kin
         validate_only: dry,
         ..UpdateFeaturesRequest::default()
     };
-    let answer: Result<UpdateFeaturesResponse, ClientError> = client.ask("updateFeatures", To::Anyone, &request).await;
+    let answer = client.ask("updateFeatures", To::Anyone, &request).await;
     // The cluster changes all features or none. Only older brokers return a result for each feature.
     let outcome = |name: &str| {
         let answer = answer.as_ref().map_err(ClientError::clone)?;

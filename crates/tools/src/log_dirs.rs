@@ -11,9 +11,7 @@ use ottla_client::client::To;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
-use ottla_messages::describe_log_dirs_response::{
-    DescribeLogDirsPartition, DescribeLogDirsResponse, DescribeLogDirsResult,
-};
+use ottla_messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult};
 use ottla_text::json::Json;
 use ottla_types::NodeId;
 use std::collections::BTreeSet;
@@ -77,8 +75,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
             topics: None,
             ..DescribeLogDirsRequest::default()
         };
-        let answer: Result<DescribeLogDirsResponse, ClientError> =
-            client.ask("describeLogDirs", To::Node(*broker), &all).await;
+        let answer = client.ask("describeLogDirs", To::Node(*broker), &all).await;
         let answer = answer.map_err(exception_of)?;
         ClientError::check(answer.error_code, None).map_err(exception_of)?;
         described.push(Json::Object(vec![

@@ -15,12 +15,10 @@ use ottla_client::client::{Client, To};
 use ottla_config::Properties;
 use ottla_disk::storage::meta_properties;
 use ottla_messages::add_raft_voter_request::{AddRaftVoterRequest, Listener};
-use ottla_messages::add_raft_voter_response::AddRaftVoterResponse;
 use ottla_messages::describe_quorum_request as asked;
 use ottla_messages::describe_quorum_request::DescribeQuorumRequest;
 use ottla_messages::describe_quorum_response::{DescribeQuorumResponse, PartitionData, ReplicaState};
 use ottla_messages::remove_raft_voter_request::RemoveRaftVoterRequest;
-use ottla_messages::remove_raft_voter_response::RemoveRaftVoterResponse;
 use ottla_system as system;
 use ottla_types::{ErrorCode, Uuid};
 use std::path::Path;
@@ -138,7 +136,7 @@ pub async fn quorum(client: &mut Client) -> Result<(DescribeQuorumResponse, Part
             partitions: vec![asked::PartitionData { partition_index: 0 }],
         }],
     };
-    let mut answer: DescribeQuorumResponse = client.ask("describeMetadataQuorum", To::Anyone, &request).await?;
+    let mut answer = client.ask("describeMetadataQuorum", To::Anyone, &request).await?;
     ClientError::check(answer.error_code, answer.error_message.as_deref())?;
     let partition = answer
         .topics
@@ -303,7 +301,7 @@ async fn add(client: &mut Client, config: &Properties, dry: bool) -> Result<(), 
         ack_when_committed: true,
     };
     if !dry {
-        let answer: Result<AddRaftVoterResponse, ClientError> = client.ask("addRaftVoter", To::Anyone, &request).await;
+        let answer = client.ask("addRaftVoter", To::Anyone, &request).await;
         let answer = answer.map_err(exception_of)?;
         ClientError::check(answer.error_code, answer.error_message.as_deref()).map_err(exception_of)?;
     }
@@ -477,6 +475,6 @@ async fn remove_and_unregister(client: &mut Client, request: &RemoveRaftVoterReq
 }
 
 async fn remove_voter(client: &mut Client, request: &RemoveRaftVoterRequest) -> Result<(), ClientError> {
-    let answer: RemoveRaftVoterResponse = client.ask("removeRaftVoter", To::Anyone, request).await?;
+    let answer = client.ask("removeRaftVoter", To::Anyone, request).await?;
     ClientError::check(answer.error_code, answer.error_message.as_deref())
 }

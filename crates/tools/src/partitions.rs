@@ -14,7 +14,7 @@ use ottla_client::client::{BACKOFF, Client};
 use ottla_messages::delete_records_request::{
     AcceptedLoss, AcceptedRange, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
 };
-use ottla_messages::delete_records_response::{DeleteRecordsResponse, LossAtStake, LostRange};
+use ottla_messages::delete_records_response::{LossAtStake, LostRange};
 use ottla_system::Instant;
 use ottla_types::{ErrorCode, Offset};
 use std::collections::BTreeSet;
@@ -254,7 +254,7 @@ async fn ask_once(
         }],
         timeout_ms: 5_000,
     };
-    let answer: DeleteRecordsResponse = client.ask_leader(VERSION, "deleteRecords", leader, &request).await?;
+    let answer = client.ask_leader(VERSION, "deleteRecords", leader, &request).await?;
     let mut results = answer.topics.into_iter().flat_map(|topic| topic.partitions);
     let result = results.next().unwrap_or_default();
     // These are Kafka's answers for compacted and internal topics.

@@ -8,11 +8,8 @@ use ottla_decisions::auth::scram::Mechanism;
 use ottla_messages::alter_user_scram_credentials_request::{
     AlterUserScramCredentialsRequest, ScramCredentialDeletion, ScramCredentialUpsertion,
 };
-use ottla_messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResponse;
 use ottla_messages::describe_user_scram_credentials_request::{DescribeUserScramCredentialsRequest, UserName};
-use ottla_messages::describe_user_scram_credentials_response::{
-    DescribeUserScramCredentialsResponse, DescribeUserScramCredentialsResult,
-};
+use ottla_messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResult;
 use ottla_system as system;
 use ottla_types::ErrorCode;
 
@@ -30,16 +27,14 @@ pub async fn describe(
     let request = DescribeUserScramCredentialsRequest {
         users: Some(users.collect()),
     };
-    let answer: DescribeUserScramCredentialsResponse =
-        client.ask("describeUserScramCredentials", To::Anyone, &request).await?;
+    let answer = client.ask("describeUserScramCredentials", To::Anyone, &request).await?;
     ClientError::check(answer.error_code, answer.error_message.as_deref())?;
     Ok(answer.results)
 }
 
 /// Sends the changes, and returns the first error of any user.
 pub async fn alter(client: &mut Client, request: &AlterUserScramCredentialsRequest) -> Result<(), ClientError> {
-    let answer: AlterUserScramCredentialsResponse =
-        client.ask("alterUserScramCredentials", To::Anyone, request).await?;
+    let answer = client.ask("alterUserScramCredentials", To::Anyone, request).await?;
     for result in answer.results {
         ClientError::check(result.error_code, result.error_message.as_deref())?;
     }

@@ -3,7 +3,7 @@
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
-use ottla_messages::describe_configs_response::{DescribeConfigsResponse, DescribeConfigsResult};
+use ottla_messages::describe_configs_response::DescribeConfigsResult;
 
 /// Names of the config sources. The index is the source's code in the protocol.
 const SOURCES: [&str; 9] = [
@@ -48,7 +48,7 @@ async fn configs_at_once(client: &mut Client, topics: &[&str]) -> Result<Vec<Des
         resources: resources.collect(),
         ..DescribeConfigsRequest::default()
     };
-    let mut answer: DescribeConfigsResponse = client.ask("describeConfigs", To::Anyone, &request).await?;
+    let mut answer = client.ask("describeConfigs", To::Anyone, &request).await?;
     let mut configs = Vec::with_capacity(topics.len());
     for topic in topics {
         let found = answer.results.iter().position(|result| result.resource_name == *topic);

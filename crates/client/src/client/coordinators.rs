@@ -2,11 +2,10 @@
 
 use crate::client::failure::ClientError;
 use crate::client::{BACKOFF, Client, To};
-use ottla_messages::Message;
+use ottla_messages::Request;
 use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
-use ottla_messages::find_coordinator_response::FindCoordinatorResponse;
 use ottla_messages::list_groups_request::ListGroupsRequest;
-use ottla_messages::list_groups_response::{ListGroupsResponse, ListedGroup};
+use ottla_messages::list_groups_response::ListedGroup;
 use ottla_system::Instant;
 use ottla_types::{ErrorCode, NodeId};
 use std::collections::BTreeMap;
@@ -22,14 +21,14 @@ pub enum CoordinatorKey<'a> {
 impl Client {
     /// Sends a request to the coordinator, and retries while the coordinator moves or loads. `error` finds the error
     /// code in an answer. `last` is the highest version to use.
-    pub async fn ask_coordinator<Q: Message, A: Message>(
+    pub async fn ask_coordinator<Q: Request>(
         &mut self,
         last: i16,
         call: &str,
         of: CoordinatorKey<'_>,
         request: &Q,
-        error: fn(&A) -> i16,
-    ) -> Result<A, ClientError> {
+        error: fn(&Q::Answer) -> i16,
+    ) -> Result<Q::Answer, ClientError> {
         let until = Instant::now() + self.settings.timeout;
         loop {
             let coordinator = self.coordinator(call, of).await?;
@@ -73,7 +72,7 @@ impl Client {
             key_type,
             coordinator_keys: vec![key.into()],
         };
-        let found: FindCoordinatorResponse = self.ask(call, To::Anyone, &request).await?;
+        let found = self.ask(call, To::Anyone, &request).await?;
         // Older brokers return the result for a single key outside of the list.
         let (code, message, node) = match found.coordinators.first() {
             Some(one) => (one.error_code, &one.error_message, one.node_id),
@@ -98,7 +97,7 @@ impl Client {
         let brokers = self.brokers("findAllBrokers").await;
         // Each broker only lists the groups that it coordinates.
         for (broker, _) in brokers.map_err(|_| ClientError::general("Failed to find brokers to send ListGroups"))? {
-            let listed: ListGroupsResponse = self.ask("listGroups", To::Node(broker), &request).await?;
+            let listed = self.ask("listGroups", To::Node(broker), &request).await?;
             ClientError::check(listed.error_code, None)?;
             let listed = listed.groups.into_iter();
             groups.extend(listed.map(|group| (group.group_id.to_string(), group)));

@@ -4,8 +4,8 @@ use crate::client::diagnostics::{Step, watch};
 use crate::client::settings::{ClientSettings, Login};
 use crate::peers::connection::Connection;
 use ottla_config::voters::Address;
-use ottla_messages::Message;
 use ottla_messages::api_versions_response::ApiVersion;
+use ottla_messages::{Message, Request};
 use ottla_types::protocol::any_request::{AnyAnswer, AnyRequest};
 use std::io;
 use std::time::Duration;
@@ -62,7 +62,7 @@ impl Link {
     }
 
     /// Sends a request. Returns `None` if the broker does not support it.
-    pub async fn ask<Q: Message, A: Message>(&mut self, request: &Q) -> Option<io::Result<A>> {
+    pub async fn ask<Q: Request>(&mut self, request: &Q) -> Option<io::Result<Q::Answer>> {
         let answer = self.ask_up_to(Q::LAST_VERSION, request).await?;
         Some(answer.and_then(|answer| answer.read().map_err(io::Error::other)))
     }

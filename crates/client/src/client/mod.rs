@@ -20,13 +20,13 @@ use crate::client::link::Link;
 use crate::client::settings::ClientSettings;
 use compact_str::CompactString;
 use ottla_config::voters::Address;
+use ottla_messages::Request;
 use ottla_messages::api_versions_request::ApiVersionsRequest;
-use ottla_messages::api_versions_response::{ApiVersion, ApiVersionsResponse};
+use ottla_messages::api_versions_response::ApiVersion;
 use ottla_messages::describe_cluster_request::DescribeClusterRequest;
 use ottla_messages::describe_cluster_response::DescribeClusterResponse;
 use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use ottla_messages::metadata_response::MetadataResponse;
-use ottla_messages::{Message, Request};
 use ottla_system::Instant;
 use ottla_types::protocol::any_request::{AnyAnswer, AnyRequest};
 use ottla_types::{ErrorCode, NodeId};
@@ -126,19 +126,19 @@ impl Client {
 
     /// Sends a request, and retries until there is a response or the time is over. `call` is the name of the call in
     /// Kafka's client, for error messages.
-    pub async fn ask<Q: Message, A: Message>(&mut self, call: &str, to: To, request: &Q) -> Result<A, ClientError> {
+    pub async fn ask<Q: Request>(&mut self, call: &str, to: To, request: &Q) -> Result<Q::Answer, ClientError> {
         self.ask_up_to(Q::LAST_VERSION, call, to, request).await
     }
 
     /// Like `ask`, but uses no version above `last`.
-    pub async fn ask_up_to<Q: Message, A: Message>(
+    pub async fn ask_up_to<Q: Request>(
         &mut self,
         last: i16,
         call: &str,
         to: To,
         request: &Q,
-    ) -> Result<A, ClientError> {
-        read::<Q, A>(self.exchange(last, call, to, request).await?)
+    ) -> Result<Q::Answer, ClientError> {
+        read::<Q>(self.exchange(last, call, to, request).await?)
     }
 
     /// Tries each address for `to` in turn, again and again, until one answers. Returns `None` if that node does not
@@ -181,16 +181,16 @@ impl Client {
 
     /// Sends a request to a leader or coordinator, without retrying. If that broker is gone, another one takes over,
     /// and the caller has to find it.
-    pub async fn ask_leader<Q: Message, A: Message>(
+    pub async fn ask_leader<Q: Request>(
         &mut self,
         last: i16,
         call: &str,
         leader: NodeId,
         request: &Q,
-    ) -> Result<A, ClientError> {
+    ) -> Result<Q::Answer, ClientError> {
         for address in self.addresses(To::Node(leader), call).await? {
             if let Ok(answer) = self.ask_at(&address, last, request).await {
-                return read::<Q, A>(answer);
+                return read::<Q>(answer);
             }
             self.avoid(&address);
         }
@@ -216,7 +216,7 @@ impl Client {
             allow_auto_topic_creation: create,
             ..MetadataRequest::default()
         };
-        let response: MetadataResponse = self.ask(call, To::Anyone, &request).await?;
+        let response = self.ask(call, To::Anyone, &request).await?;
         self.store_addresses(&response);
         Ok(response)
     }
@@ -240,8 +240,7 @@ impl Client {
             include_fenced_brokers,
             ..DescribeClusterRequest::default()
         };
-        let answer = Box::pin(self.ask("listNodes", To::Known, &request));
-        let cluster: DescribeClusterResponse = answer.await?;
+        let cluster = Box::pin(self.ask("listNodes", To::Known, &request)).await?;
         if cluster.error_code == ErrorCode::MismatchedEndpointType.code() && !self.settings.controllers {
             // Kafka's client would have sent a Metadata request, which controllers do not support.
             return Err(ClientError::unsupported::<MetadataRequest>());
@@ -283,7 +282,7 @@ impl Client {
             client_software_version: env!("CARGO_PKG_VERSION").into(),
             ..ApiVersionsRequest::default()
         };
-        let served: ApiVersionsResponse = self.ask("apiVersions", To::Node(broker), &request).await?;
+        let served = self.ask("apiVersions", To::Node(broker), &request).await?;
         ClientError::check(served.error_code, None)?;
         Ok(served.api_keys)
     }
@@ -379,7 +378,7 @@ pub async fn ask_once<Q: Request>(
     settings: &ClientSettings,
     request: &Q,
 ) -> Result<Q::Answer, ClientError> {
-    read::<Q, _>(exchange_once(address, settings, request).await?)
+    read::<Q>(exchange_once(address, settings, request).await?)
 }
 
 /// Like `ask_once`, for several brokers at the same time. The results have the same order as the brokers.
@@ -423,7 +422,7 @@ async fn exchange_once(
 }
 
 /// Decodes the response to a request of type `Q`. `None` becomes the failure for an unsupported request.
-fn read<Q: Message, A: Message>(answer: Option<AnyAnswer>) -> Result<A, ClientError> {
+fn read<Q: Request>(answer: Option<AnyAnswer>) -> Result<Q::Answer, ClientError> {
     let answer = answer.ok_or_else(ClientError::unsupported::<Q>)?;
     let unreadable = |error| ClientError::general(&format!("The answer of a broker cannot be read: {error}"));
     answer.read().map_err(unreadable)

@@ -4,7 +4,6 @@ use crate::client::failure::ClientError;
 use crate::client::{BACKOFF, Client};
 use ottla_messages::Message;
 use ottla_messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
-use ottla_messages::list_offsets_response::ListOffsetsResponse;
 use ottla_messages::metadata_response::MetadataResponse;
 use ottla_system::Instant;
 use ottla_types::{ErrorCode, NodeId};
@@ -155,7 +154,7 @@ impl Client {
                 ..list_offsets(partitions)
             };
             let answer = self.ask_leader(ListOffsetsRequest::LAST_VERSION, "listOffsets", leader, &request);
-            let answer: ListOffsetsResponse = match answer.await {
+            let answer = match answer.await {
                 Err(failure) if failure.code == ErrorCode::NetworkException => continue,
                 answer => answer?,
             };

@@ -6,7 +6,7 @@ use crate::peers::security::ConnectionSecurity;
 use ottla_config::BrokerConfig;
 use ottla_config::voters::Address;
 use ottla_decisions::metadata::{Image, MetadataVersion};
-use ottla_messages::Message;
+use ottla_messages::Request;
 use ottla_types::NodeId;
 use ottla_types::clock::milliseconds;
 use ottla_types::protocol::any_request::{AnyAnswer, AnyRequest};
@@ -28,13 +28,13 @@ impl RemoteBroker {
     /// Sends a request. `version` returns the version for the cluster's metadata.version, because brokers do not
     /// negotiate it. There is only one attempt. The address is looked up in `image` each time, so a broker that has
     /// moved is found again.
-    pub async fn ask<Q: Message, A: Message>(
+    pub async fn ask<Q: Request>(
         &mut self,
         image: &Image,
         config: &BrokerConfig,
         version: impl FnOnce(MetadataVersion) -> i16,
         request: &Q,
-    ) -> io::Result<A> {
+    ) -> io::Result<Q::Answer> {
         let version = version(image.metadata_version().unwrap_or(MetadataVersion::MINIMUM));
         let answer = self.ask_in(image, config, version, request).await?;
         answer.read().map_err(io::Error::other)

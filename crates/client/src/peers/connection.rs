@@ -6,9 +6,9 @@
 use bytes::{Buf, Bytes, BytesMut};
 use compact_str::CompactString;
 use ottla_config::voters::Address;
-use ottla_messages::Message;
 use ottla_messages::api_versions_request::ApiVersionsRequest;
 use ottla_messages::api_versions_response::ApiVersionsResponse;
+use ottla_messages::{Message, Request};
 use ottla_system as system;
 use ottla_system::Instant;
 use ottla_tls::{Security, Stream};
@@ -161,12 +161,7 @@ impl Connection {
 
     /// Sends a request and waits for its response. `time_limit` limits the time without any data, so a large response may
     /// take longer.
-    pub async fn call<Q: Message, A: Message>(
-        &mut self,
-        request: &Q,
-        version: i16,
-        time_limit: Duration,
-    ) -> io::Result<A> {
+    pub async fn call<Q: Request>(&mut self, request: &Q, version: i16, time_limit: Duration) -> io::Result<Q::Answer> {
         self.ask(request, version, time_limit).await?.read().map_err(invalid)
     }
 
@@ -318,7 +313,7 @@ mod tests {
             .unwrap();
         for _ in 0..2 {
             let request = ApiVersionsRequest::default();
-            let answer: ApiVersionsResponse = connection.call(&request, 3, TIMEOUT).await.unwrap();
+            let answer = connection.call(&request, 3, TIMEOUT).await.unwrap();
             assert_eq!(answer, versions);
         }
         let topics = CreateTopicsResponse {
@@ -332,7 +327,7 @@ mod tests {
             .await
             .unwrap();
         let request = ottla_messages::create_topics_request::CreateTopicsRequest::default();
-        let answer: CreateTopicsResponse = connection.call(&request, 7, TIMEOUT).await.unwrap();
+        let answer = connection.call(&request, 7, TIMEOUT).await.unwrap();
         assert_eq!(answer, topics);
     }
 
@@ -379,7 +374,7 @@ mod tests {
             let mut connection = Connection::open(&address, &Security::None, "me", TIMEOUT)
                 .await
                 .unwrap();
-            let answer: io::Result<CreateTopicsResponse> = connection.call(&request, 0, TIMEOUT).await;
+            let answer = connection.call(&request, 0, TIMEOUT).await;
             assert!(answer.is_err(), "{case}");
         }
     }

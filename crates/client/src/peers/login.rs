@@ -11,9 +11,7 @@ use ottla_decisions::auth::sasl::ServerTokenError;
 use ottla_decisions::auth::sasl::{Client, Mechanism, bearer, missing};
 use ottla_decisions::auth::scram::Mechanism as Hash;
 use ottla_messages::sasl_authenticate_request::SaslAuthenticateRequest;
-use ottla_messages::sasl_authenticate_response::SaslAuthenticateResponse;
 use ottla_messages::sasl_handshake_request::SaslHandshakeRequest;
-use ottla_messages::sasl_handshake_response::SaslHandshakeResponse;
 #[cfg(feature = "gssapi")]
 use ottla_security::kerberos::Credentials;
 #[cfg(feature = "gssapi")]
@@ -231,7 +229,7 @@ impl Login {
         let named = SaslHandshakeRequest {
             mechanism: mechanism.into(),
         };
-        let answer: SaslHandshakeResponse = connection.call(&named, HANDSHAKE, time_limit).await?;
+        let answer = connection.call(&named, HANDSHAKE, time_limit).await?;
         if answer.error_code == ErrorCode::IllegalSaslState.code() {
             return Err(denied(
                 "the listener does not use SASL; check security.protocol".to_owned(),
@@ -248,7 +246,7 @@ impl Login {
             let request = SaslAuthenticateRequest {
                 auth_bytes: auth_bytes.into(),
             };
-            let answer: SaslAuthenticateResponse = connection.call(&request, AUTHENTICATE, time_limit).await?;
+            let answer = connection.call(&request, AUTHENTICATE, time_limit).await?;
             if answer.error_code != 0 {
                 let error = ErrorCode::from_code(answer.error_code);
                 return Err(denied(

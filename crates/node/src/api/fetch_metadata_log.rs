@@ -22,7 +22,7 @@ pub async fn handle(
     cx.peer.note_follower_fetch();
     let node = request.replica_state.replica_id.max(request.replica_id);
     cx.peer.kept(|| controller.quorum.disconnect_guard(node));
-    let mut response: FetchResponse = controller.quorum.ask(&cx.peer.listener, request).await?;
+    let mut response = controller.quorum.ask(&cx.peer.listener, request).await?;
     if cx.prefix.version < FIRST_WITH_ENDPOINTS {
         response.node_endpoints.clear();
     }

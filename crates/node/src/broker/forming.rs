@@ -169,7 +169,7 @@ async fn ask(security: ConnectionSecurity, address: Address) -> io::Result<Descr
         ..DescribeClusterRequest::default()
     };
     let mut connection = security.open(&address, "empty-node", REQUEST_TIMEOUT).await?;
-    let response: DescribeClusterResponse = connection.call(&request, 1, REQUEST_TIMEOUT).await?;
+    let response = connection.call(&request, 1, REQUEST_TIMEOUT).await?;
     match ErrorCode::from_code(response.error_code) {
         ErrorCode::None => Ok(response),
         error => Err(io::Error::other(error.name())),

@@ -16,7 +16,6 @@ use ottla_client::peers::broker::RemoteBroker;
 use ottla_config::BrokerConfig;
 use ottla_decisions::metadata::{Image, MetadataVersion};
 use ottla_messages::fetch_response::{FetchResponse, PartitionData};
-use ottla_messages::list_offsets_response::ListOffsetsResponse;
 use ottla_system::blocking::may_take_long;
 use ottla_types::clock::{Uptime, milliseconds};
 use ottla_types::{ErrorCode, LeaderEpoch, Offset};
@@ -138,7 +137,7 @@ impl Fetcher {
         let config = (self.around.config)();
         let request = self.requester().fetch(&config, questions, now, until);
         let version = MetadataVersion::replica_fetch_version;
-        let answer: FetchResponse = self.leader.ask(&image, &config, version, &request).await?;
+        let answer = self.leader.ask(&image, &config, version, &request).await?;
         match ErrorCode::from_code(answer.error_code) {
             ErrorCode::None => {}
             // The leader has dropped the session in favour of another one. The next request begins a new session.
@@ -264,7 +263,7 @@ impl Fetcher {
     ) -> io::Result<HashMap<(CompactString, i32), Result<Offset, ErrorCode>>> {
         let request = self.requester().offsets(partitions, at);
         let version = MetadataVersion::replica_list_offsets_version;
-        let answer: ListOffsetsResponse = self.leader.ask(image, config, version, &request).await?;
+        let answer = self.leader.ask(image, config, version, &request).await?;
         let mut found = HashMap::new();
         for topic in answer.topics {
             for partition in topic.partitions {

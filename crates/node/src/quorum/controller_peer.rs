@@ -4,7 +4,7 @@ use ottla_client::peers::cached_connection::CachedConnection;
 use ottla_client::peers::connection::Connection;
 use ottla_client::peers::security::ConnectionSecurity;
 use ottla_config::voters::Address;
-use ottla_messages::Message;
+use ottla_messages::Request;
 use ottla_messages::api_versions_response::ApiVersion;
 use ottla_types::protocol::any_request::{AnyAnswer, AnyRequest};
 use std::io;
@@ -56,12 +56,12 @@ impl ControllerPeer {
     }
 
     /// Sends a request to the controller at `address` and decodes the response. It is not repeated after an error.
-    pub async fn ask<A: Message>(
+    pub async fn ask<Q: Request>(
         &mut self,
         address: &Address,
         version: &Choice<'_>,
-        request: &dyn AnyRequest,
-    ) -> io::Result<A> {
+        request: &Q,
+    ) -> io::Result<Q::Answer> {
         let answer = self.exchange(address, version, request).await?;
         answer.read().map_err(io::Error::other)
     }

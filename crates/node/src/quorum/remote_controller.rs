@@ -16,7 +16,7 @@ use ottla_client::peers::security::ConnectionSecurity;
 use ottla_config::BrokerConfig;
 use ottla_decisions::raft::requests::highest_common;
 use ottla_disk::log::is_shortage;
-use ottla_messages::Message;
+use ottla_messages::Request;
 use ottla_messages::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use ottla_messages::allocate_producer_ids_response::AllocateProducerIdsResponse;
 use ottla_messages::alter_partition_request::AlterPartitionRequest;
@@ -163,7 +163,7 @@ impl RemoteController {
         };
         let deadline = Instant::now() + self.forwarding_timeout;
         loop {
-            let answered = timeout_at(deadline, lane.call::<EnvelopeResponse>(&envelope));
+            let answered = timeout_at(deadline, lane.call(&envelope));
             match answered.await {
                 Err(_) => return Err(NotForwarded::Error(ErrorCode::RequestTimedOut)),
                 Ok(Ok(answer)) => match ErrorCode::from_code(answer.error_code) {
@@ -240,7 +240,7 @@ struct LaneState {
 
 impl Lane {
     /// Sends a request in the newest version that both sides support.
-    async fn call<A: Message>(&self, request: &dyn AnyRequest) -> io::Result<A> {
+    async fn call<Q: Request>(&self, request: &Q) -> io::Result<Q::Answer> {
         self.exchange(request).await?.read().map_err(io::Error::other)
     }
 
@@ -308,7 +308,7 @@ fn newest_version(request: &dyn AnyRequest, served: &[ApiVersion]) -> io::Result
 
 impl RemoteController {
     /// Sends one of this broker's own requests. Every failure becomes `Unreachable`, and its cause is only logged.
-    async fn ask<Q: Message, A: Message>(&self, lane: &Lane, request: Q) -> Result<A, Unreachable> {
+    async fn ask<Q: Request>(&self, lane: &Lane, request: Q) -> Result<Q::Answer, Unreachable> {
         lane.call(&request).await.map_err(|error| {
             debug!("the controller did not answer (API key {}): {error}", Q::KEY);
             Unreachable

@@ -361,7 +361,10 @@ impl Shared {
 
 impl QuorumHandle {
     /// Lets the state machine answer a request that has arrived on this listener. The client must be authorized.
-    pub async fn ask<Q: Into<Request>, A: TryFrom<Response>>(&self, listener: &str, request: Q) -> Result<A, Stopped> {
+    pub async fn ask<Q>(&self, listener: &str, request: Q) -> Result<Q::Answer, Stopped>
+    where
+        Q: ottla_messages::Request<Answer: TryFrom<Response>> + Into<Request>,
+    {
         let (requester, answer) = oneshot::channel();
         let request = request.into();
         let permit = if request.may_change_voters() {
@@ -386,7 +389,7 @@ impl QuorumHandle {
         });
         drop(permit);
         let response = answer.await.map_err(|_| Stopped)?;
-        A::try_from(response).map_err(|_| Stopped)
+        Q::Answer::try_from(response).map_err(|_| Stopped)
     }
 
     /// The state of this node in the quorum.

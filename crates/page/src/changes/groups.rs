@@ -7,13 +7,11 @@ use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::offsets::{commit, committed};
 use ottla_client::client::partitions::{EARLIEST, LATEST, by_topic};
-use ottla_messages::Message;
 use ottla_messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
-use ottla_messages::alter_share_group_offsets_response::AlterShareGroupOffsetsResponse;
 use ottla_messages::delete_groups_request::DeleteGroupsRequest;
-use ottla_messages::delete_groups_response::DeleteGroupsResponse;
+use ottla_messages::{Message, Request};
 use ottla_types::ErrorCode;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -138,9 +136,7 @@ pub async fn delete(cluster: &mut Cluster, form: &GroupName) -> Answer {
     let request = DeleteGroupsRequest {
         groups_names: vec![group.into()],
     };
-    change::<_, DeleteGroupsResponse>(cluster, group, &request)
-        .await
-        .map_err(refusal)?;
+    change(cluster, group, &request).await.map_err(refusal)?;
     to_json(&())
 }
 
@@ -179,11 +175,11 @@ async fn set_offsets(cluster: &mut Cluster, group: &str, is_share: bool, offsets
         group_id: group.into(),
         topics: topics.collect(),
     };
-    change::<_, AlterShareGroupOffsetsResponse>(cluster, group, &request).await
+    change(cluster, group, &request).await
 }
 
-async fn change<Q: Message, A: Message>(cluster: &mut Cluster, group: &str, request: &Q) -> Result<(), ClientError> {
-    let error = |answer: &A| answer.first_error().unwrap_or(0);
+async fn change<Q: Request>(cluster: &mut Cluster, group: &str, request: &Q) -> Result<(), ClientError> {
+    let error = |answer: &Q::Answer| answer.first_error().unwrap_or(0);
     let answer = cluster
         .client
         .ask_coordinator(Q::LAST_VERSION, "page", CoordinatorKey::Group(group), request, error)

@@ -9,7 +9,6 @@ use ottla_client::client::failure::ClientError;
 use ottla_client::client::producer::partitioner;
 use ottla_client::hosting::SchemaName;
 use ottla_messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use ottla_messages::produce_response::ProduceResponse;
 use ottla_messages::writer::Records;
 use ottla_records::compress::Compression;
 use ottla_records::{BatchBuilder, BatchSpec};
@@ -155,7 +154,7 @@ pub async fn send(cluster: &mut Cluster, topic: &str, partition: Option<usize>, 
         }],
         ..ProduceRequest::default()
     };
-    let answer: Option<ProduceResponse> = cluster.ask(partition.leader_id, WITH_NAMES, &request).await;
+    let answer = cluster.ask(partition.leader_id, WITH_NAMES, &request).await;
     let topics = answer.into_iter().flat_map(|answer| answer.responses);
     let result = topics.flat_map(|topic| topic.partition_responses).next();
     let result = result.ok_or_else(|| Response::text(503, "No leader of the partition has answered."))?;

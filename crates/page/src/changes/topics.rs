@@ -8,17 +8,12 @@ use crate::{Answer, invalid, required, short, to_json};
 use ottla_client::client::To;
 use ottla_client::client::failure::ClientError;
 use ottla_messages::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
-use ottla_messages::create_partitions_response::CreatePartitionsResponse;
 use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
-use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
-use ottla_messages::delete_records_response::DeleteRecordsResponse;
 use ottla_messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
-use ottla_messages::delete_topics_response::DeleteTopicsResponse;
 use ottla_messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
-use ottla_messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
 use ottla_messages::metadata_response::MetadataResponseTopic;
 use ottla_types::{ErrorCode, Offset, PartitionId, topics};
 use serde::Deserialize;
@@ -58,7 +53,7 @@ pub async fn create(cluster: &mut Cluster, form: &NewTopic) -> Answer {
         timeout_ms: TIMEOUT_MS,
         validate_only: false,
     };
-    let answer: CreateTopicsResponse = cluster.client.ask("createTopics", To::Anyone, &request).await?;
+    let answer = cluster.client.ask("createTopics", To::Anyone, &request).await?;
     for topic in answer.topics {
         ClientError::check(topic.error_code, topic.error_message.as_deref())?;
     }
@@ -90,7 +85,7 @@ pub async fn configure(cluster: &mut Cluster, form: &NewConfigs) -> Answer {
         }],
         validate_only: form.preview == Some(true),
     };
-    let answer: IncrementalAlterConfigsResponse = cluster
+    let answer = cluster
         .client
         .ask("incrementalAlterConfigs", To::Anyone, &request)
         .await?;
@@ -116,7 +111,7 @@ pub async fn grow(cluster: &mut Cluster, form: &NewSize) -> Answer {
         timeout_ms: TIMEOUT_MS,
         validate_only: false,
     };
-    let answer: CreatePartitionsResponse = cluster.client.ask("createPartitions", To::Anyone, &request).await?;
+    let answer = cluster.client.ask("createPartitions", To::Anyone, &request).await?;
     for topic in answer.results {
         ClientError::check(topic.error_code, topic.error_message.as_deref())?;
     }
@@ -180,7 +175,7 @@ pub async fn empty(cluster: &mut Cluster, form: &ShownTopic) -> Answer {
             }],
             timeout_ms: TIMEOUT_MS,
         };
-        let answer: DeleteRecordsResponse = cluster.client.ask("deleteRecords", To::Node(leader), &request).await?;
+        let answer = cluster.client.ask("deleteRecords", To::Node(leader), &request).await?;
         for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
             let is_compacted = partition.error_code == ErrorCode::PolicyViolation.code();
             ClientError::check(
@@ -199,7 +194,7 @@ pub async fn delete(cluster: &mut Cluster, form: &ShownTopic) -> Answer {
         topic_names: Vec::new(),
         timeout_ms: TIMEOUT_MS,
     };
-    let answer: DeleteTopicsResponse = cluster.client.ask("deleteTopics", To::Anyone, &request).await?;
+    let answer = cluster.client.ask("deleteTopics", To::Anyone, &request).await?;
     for topic in answer.responses {
         ClientError::check(topic.error_code, topic.error_message.as_deref())?;
     }

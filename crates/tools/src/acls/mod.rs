@@ -15,11 +15,8 @@ use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_decisions::auth::resource::{Operation, PatternType, Permission, ResourceType};
 use ottla_messages::create_acls_request::{AclCreation, CreateAclsRequest};
-use ottla_messages::create_acls_response::CreateAclsResponse;
 use ottla_messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
-use ottla_messages::delete_acls_response::DeleteAclsResponse;
 use ottla_messages::describe_acls_request::DescribeAclsRequest;
-use ottla_messages::describe_acls_response::DescribeAclsResponse;
 use std::collections::BTreeSet;
 use std::io;
 use std::io::IsTerminal;
@@ -169,7 +166,7 @@ async fn create(client: &mut Client, pattern: &Pattern, entries: &BTreeSet<Entry
     let request = CreateAclsRequest {
         creations: creations.collect(),
     };
-    let answer: CreateAclsResponse = client.ask("createAcls", To::Anyone, &request).await?;
+    let answer = client.ask("createAcls", To::Anyone, &request).await?;
     let mut results = answer.results.iter();
     results.try_for_each(|result| ClientError::check(result.error_code, result.error_message.as_deref()))
 }
@@ -228,7 +225,7 @@ async fn delete(client: &mut Client, pattern: &Pattern, entries: &BTreeSet<Entry
     let request = DeleteAclsRequest {
         filters: if filters.is_empty() { vec![all] } else { filters },
     };
-    let answer: DeleteAclsResponse = client.ask("deleteAcls", To::Anyone, &request).await?;
+    let answer = client.ask("deleteAcls", To::Anyone, &request).await?;
     for result in &answer.filter_results {
         ClientError::check(result.error_code, result.error_message.as_deref())?;
         // Besides the filter as a whole, each entry that it matched has an error code.
@@ -289,7 +286,7 @@ async fn describe(client: &mut Client, pattern: Option<&Pattern>) -> Result<List
         operation: Operation::Any.code(),
         permission_type: Permission::Any.code(),
     };
-    let answer: DescribeAclsResponse = client.ask("describeAcls", To::Anyone, &request).await?;
+    let answer = client.ask("describeAcls", To::Anyone, &request).await?;
     ClientError::check(answer.error_code, answer.error_message.as_deref())?;
     let mut lists = Lists::new();
     for resource in answer.resources {

@@ -17,9 +17,7 @@ use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To, ask_once};
 use ottla_config::voters::Address;
 use ottla_messages::remove_raft_voter_request::RemoveRaftVoterRequest;
-use ottla_messages::remove_raft_voter_response::RemoveRaftVoterResponse;
 use ottla_messages::unregister_broker_request::UnregisterBrokerRequest;
-use ottla_messages::unregister_broker_response::UnregisterBrokerResponse;
 use ottla_types::{ErrorCode, NodeId};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -328,13 +326,13 @@ async fn remove(client: &mut Client, id: NodeId, voter: Option<&Voter>) -> Resul
             voter_id: id,
             voter_directory_id: voter.directory,
         };
-        let answer: RemoveRaftVoterResponse = client.ask("removeRaftVoter", To::Anyone, &request).await?;
+        let answer = client.ask("removeRaftVoter", To::Anyone, &request).await?;
         ClientError::check(answer.error_code, answer.error_message.as_deref())?;
         print_line(format!("Node {id} is no longer a voter."));
     }
     let is_cleared = matches!(timeout(CONTROLLER_TIMEOUT, clear_configs(client, id)).await, Ok(Ok(())));
     let request = UnregisterBrokerRequest { broker_id: id };
-    let answer: UnregisterBrokerResponse = client.ask("unregisterBroker", To::Anyone, &request).await?;
+    let answer = client.ask("unregisterBroker", To::Anyone, &request).await?;
     if answer.error_code != ErrorCode::BrokerIdNotRegistered.code() {
         ClientError::check(answer.error_code, answer.error_message.as_deref())?;
     }

@@ -7,7 +7,6 @@ use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{TopicPartition, by_topic};
 use ottla_client::client::{Client, To};
 use ottla_messages::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
-use ottla_messages::elect_leaders_response::ElectLeadersResponse;
 use ottla_types::ErrorCode;
 
 const RIGHTS: &str = "A plan needs Describe and DescribeConfigs on the cluster and on the topics. Changes also need Alter \
@@ -87,6 +86,6 @@ pub async fn elect(client: &mut Client, partitions: &[PartitionName]) -> Result<
         topic_partitions: Some(topics.collect()),
         ..ElectLeadersRequest::default()
     };
-    let answer: ElectLeadersResponse = client.ask("electLeaders", To::Anyone, &request).await?;
+    let answer = client.ask("electLeaders", To::Anyone, &request).await?;
     ClientError::check(answer.error_code, None)
 }

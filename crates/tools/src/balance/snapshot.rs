@@ -8,7 +8,6 @@ use crate::topic_configs::TOPICS_PER_REQUEST;
 use ottla_balance::{BrokerState, Cluster, Partition, PartitionName};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To, ask_each};
-use ottla_messages::describe_configs_response::DescribeConfigsResponse;
 use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
 use ottla_messages::describe_log_dirs_response::{DescribeLogDirsResponse, DescribeLogDirsResult};
 use ottla_messages::metadata_response::MetadataResponse;
@@ -124,7 +123,7 @@ impl Snapshot {
     async fn read_topic_configs(&mut self, client: &mut Client) -> Result<(), ClientError> {
         for topics in Vec::from_iter(self.throttled.keys().cloned()).chunks(TOPICS_PER_REQUEST) {
             let request = config_request(TOPIC, topics, &[MIN_ISR, REPLICAS[0], REPLICAS[1]]);
-            let answer: DescribeConfigsResponse = client.ask("describeConfigs", To::Anyone, &request).await?;
+            let answer = client.ask("describeConfigs", To::Anyone, &request).await?;
             for result in answer.results {
                 if result.error_code != ErrorCode::UnknownTopicOrPartition.code() {
                     ClientError::check(result.error_code, result.error_message.as_deref())?;

@@ -12,7 +12,6 @@ use ottla_config::Properties;
 use ottla_messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
-use ottla_messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
 
 // Operation codes of the IncrementalAlterConfigs request.
 pub const SET: i8 = 0;
@@ -153,7 +152,7 @@ pub async fn alter(client: &mut Client, kind: &str, name: &str, changes: &Change
         }],
         validate_only: false,
     };
-    let answer: IncrementalAlterConfigsResponse = client
+    let answer = client
         .ask("incrementalAlterConfigs", node_to_ask(kind, name), &request)
         .await?;
     for resource in answer.responses {

@@ -10,9 +10,8 @@ use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_decisions::controller::check_topic_name;
 use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
-use ottla_messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResponse};
+use ottla_messages::describe_configs_response::DescribeConfigsResourceResult;
 use ottla_messages::list_config_resources_request::ListConfigResourcesRequest;
-use ottla_messages::list_config_resources_response::ListConfigResourcesResponse;
 use ottla_types::ErrorCode;
 
 /// Prints quotas for users, clients and addresses, also SCRAM credentials for users, and configs for all other types.
@@ -141,7 +140,7 @@ async fn with_configs(client: &mut Client, kind: &str) -> Result<Vec<String>, Cl
     let request = ListConfigResourcesRequest {
         resource_types: vec![number_of(kind)],
     };
-    let answer: ListConfigResourcesResponse = client.ask("listConfigResources", To::Anyone, &request).await?;
+    let answer = client.ask("listConfigResources", To::Anyone, &request).await?;
     ClientError::check(answer.error_code, None)?;
     Ok(answer
         .config_resources
@@ -174,7 +173,7 @@ pub async fn configs(
         include_synonyms: true,
         include_documentation: false,
     };
-    let answer: DescribeConfigsResponse = client.ask("describeConfigs", node_to_ask(kind, name), &request).await?;
+    let answer = client.ask("describeConfigs", node_to_ask(kind, name), &request).await?;
     let found = answer.results.into_iter().next().unwrap_or_default();
     ClientError::check(found.error_code, found.error_message.as_deref())?;
     // Only entries from this config source were set for the entity itself. `topic_configs::SOURCES` has the names of

@@ -12,9 +12,8 @@ use ottla_client::client::{Client, To};
 use ottla_config::value::java_double;
 use ottla_messages::alter_client_quotas_request as asked;
 use ottla_messages::alter_client_quotas_request::{AlterClientQuotasRequest, OpData};
-use ottla_messages::alter_client_quotas_response::AlterClientQuotasResponse;
 use ottla_messages::describe_client_quotas_request::{ComponentData, DescribeClientQuotasRequest};
-use ottla_messages::describe_client_quotas_response::{DescribeClientQuotasResponse, EntryData};
+use ottla_messages::describe_client_quotas_response::EntryData;
 
 // Match types of the DescribeClientQuotas request.
 const EXACT: i8 = 0;
@@ -82,7 +81,7 @@ pub async fn find(client: &mut Client, entities: &Entities) -> Result<Vec<EntryD
         components: components.collect(),
         strict: true,
     };
-    let answer: DescribeClientQuotasResponse = client.ask("describeClientQuotas", To::Anyone, &request).await?;
+    let answer = client.ask("describeClientQuotas", To::Anyone, &request).await?;
     ClientError::check(answer.error_code, answer.error_message.as_deref())?;
     Ok(answer.entries.unwrap_or_default())
 }
@@ -146,7 +145,7 @@ pub async fn alter(client: &mut Client, entities: &Entities, changes: &Changes) 
         }],
         validate_only: false,
     };
-    let answer: AlterClientQuotasResponse = client.ask("alterClientQuotas", To::Anyone, &request).await?;
+    let answer = client.ask("alterClientQuotas", To::Anyone, &request).await?;
     for entry in answer.entries {
         ClientError::check(entry.error_code, entry.error_message.as_deref())?;
     }

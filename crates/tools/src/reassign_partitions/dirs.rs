@@ -12,9 +12,7 @@ use ottla_client::client::{Client, To};
 use ottla_messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
-use ottla_messages::alter_replica_log_dirs_response::AlterReplicaLogDirsResponse;
 use ottla_messages::describe_log_dirs_request::{DescribableLogDirTopic, DescribeLogDirsRequest};
-use ottla_messages::describe_log_dirs_response::DescribeLogDirsResponse;
 use ottla_system::Instant;
 use ottla_types::{ErrorCode, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,7 +56,7 @@ pub async fn places(
             ottla_include_integrity: false,
             topics: Some(topics.collect()),
         };
-        let answer: DescribeLogDirsResponse = client.ask("describeReplicaLogDirs", To::Node(broker), &request).await?;
+        let answer = client.ask("describeReplicaLogDirs", To::Node(broker), &request).await?;
         ClientError::check(answer.error_code, None)?;
         for dir in answer.results.iter().filter(|dir| dir.error_code == 0) {
             for topic in &dir.topics {
@@ -146,7 +144,7 @@ async fn start(client: &mut Client, wanted: &Dirs) -> Result<BTreeSet<Replica>, 
             }
         });
         let request = AlterReplicaLogDirsRequest { dirs: dirs.collect() };
-        let answer: AlterReplicaLogDirsResponse = client.ask("alterReplicaLogDirs", To::Node(broker), &request).await?;
+        let answer = client.ask("alterReplicaLogDirs", To::Node(broker), &request).await?;
         for topic in answer.results {
             for result in topic.partitions {
                 let partition = TopicPartition::new(topic.topic_name.as_str(), result.partition_index);

@@ -8,11 +8,8 @@ use ottla_client::client::{Client, To};
 use ottla_messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
-use ottla_messages::alter_partition_reassignments_response::AlterPartitionReassignmentsResponse;
 use ottla_messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
-use ottla_messages::list_partition_reassignments_response::{
-    ListPartitionReassignmentsResponse, OngoingPartitionReassignment,
-};
+use ottla_messages::list_partition_reassignments_response::OngoingPartitionReassignment;
 use ottla_types::{ErrorCode, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +19,7 @@ pub type Moves = BTreeMap<TopicPartition, OngoingPartitionReassignment>;
 /// Fetches all reassignments that are under way.
 pub async fn current(client: &mut Client) -> Result<Moves, ClientError> {
     let all = ListPartitionReassignmentsRequest::default();
-    let answer: ListPartitionReassignmentsResponse = client.ask("listPartitionReassignments", To::Anyone, &all).await?;
+    let answer = client.ask("listPartitionReassignments", To::Anyone, &all).await?;
     ClientError::check(answer.error_code, answer.error_message.as_deref())?;
     let topics = answer.topics.into_iter().flat_map(|topic| {
         let name = topic.name;
@@ -101,8 +98,7 @@ pub async fn alter(
         topics: topics.collect(),
         ..AlterPartitionReassignmentsRequest::default()
     };
-    let answer: AlterPartitionReassignmentsResponse =
-        client.ask("alterPartitionReassignments", To::Anyone, &request).await?;
+    let answer = client.ask("alterPartitionReassignments", To::Anyone, &request).await?;
     let whole = ClientError::check(answer.error_code, answer.error_message.as_deref());
     let mut refused = BTreeMap::new();
     if let Err(failure) = whole {

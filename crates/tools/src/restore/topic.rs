@@ -8,7 +8,6 @@ use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_config::mirror::{RESTORE, SOURCE};
 use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
-use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_messages::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
 use ottla_messages::metadata_response::MetadataResponseTopic;
 use ottla_types::{ErrorCode, Uuid};
@@ -110,7 +109,7 @@ async fn create_with(client: &mut Client, mut topic: CreatableTopic, configs: &C
         topics: vec![topic],
         ..CreateTopicsRequest::default()
     };
-    let answer: CreateTopicsResponse = client.ask("createTopics", To::Anyone, &request).await?;
+    let answer = client.ask("createTopics", To::Anyone, &request).await?;
     let topic = answer.topics.first().ok_or_else(ClientError::lost)?;
     ClientError::check(topic.error_code, topic.error_message.as_deref()).map(|()| topic.topic_id)
 }

@@ -6,7 +6,6 @@ use crate::streams_groups::{is_source, subtopologies};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
-use ottla_messages::delete_topics_response::DeleteTopicsResponse;
 use ottla_messages::streams_group_describe_response::DescribedGroup;
 use ottla_types::Uuid;
 use regex::Regex;
@@ -53,7 +52,7 @@ pub async fn delete(client: &mut Client, topics: &BTreeSet<String>) -> Vec<(Stri
         topic_names: topics.iter().map(Into::into).collect(),
         timeout_ms: 30_000,
     };
-    let answer: DeleteTopicsResponse = match client.ask("deleteTopics", To::Anyone, &request).await {
+    let answer = match client.ask("deleteTopics", To::Anyone, &request).await {
         Ok(answer) => answer,
         Err(failure) => return topics.iter().map(|topic| (topic.clone(), failure.clone())).collect(),
     };

@@ -14,15 +14,11 @@ use ottla_client::client::{Client, To};
 use ottla_messages::describe_configs_response::DescribeConfigsResult;
 use ottla_messages::describe_topic_partitions_request as partitions_request;
 use ottla_messages::describe_topic_partitions_request::{DescribeTopicPartitionsRequest, TopicRequest};
-use ottla_messages::describe_topic_partitions_response::DescribeTopicPartitionsResponse;
 use ottla_messages::list_partition_reassignments_request::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsTopics,
 };
-use ottla_messages::list_partition_reassignments_response::{
-    ListPartitionReassignmentsResponse, OngoingPartitionReassignment,
-};
+use ottla_messages::list_partition_reassignments_response::OngoingPartitionReassignment;
 use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
-use ottla_messages::metadata_response::MetadataResponse;
 use ottla_text::json::Json;
 use ottla_types::{ErrorCode, NodeId, Uuid};
 use std::collections::BTreeMap;
@@ -295,7 +291,7 @@ async fn describe_in_pages(client: &mut Client, names: &[String], page: i32) -> 
     let mut topics: Vec<Described> = Vec::new();
     loop {
         let call = "describeTopicPartitions";
-        let answer: DescribeTopicPartitionsResponse = client.ask(call, To::Anyone, &request).await?;
+        let answer = client.ask(call, To::Anyone, &request).await?;
         for topic in answer.topics {
             ClientError::check(topic.error_code, None)?;
             let partitions = topic.partitions.into_iter().map(|partition| Partition {
@@ -356,7 +352,7 @@ async fn by_metadata(client: &mut Client, topics: Vec<MetadataRequestTopic>) -> 
         allow_auto_topic_creation: false,
         ..MetadataRequest::default()
     };
-    let answer: MetadataResponse = client.ask("describeTopics", To::Anyone, &request).await?;
+    let answer = client.ask("describeTopics", To::Anyone, &request).await?;
     let mut described = Vec::with_capacity(answer.topics.len());
     for topic in answer.topics {
         ClientError::check(topic.error_code, None)?;
@@ -392,11 +388,10 @@ async fn moves(client: &mut Client, topics: &[Described]) -> Result<Moves, ToolE
         topics: Some(asked.collect()),
         ..ListPartitionReassignmentsRequest::default()
     };
-    let answer: ListPartitionReassignmentsResponse =
-        match client.ask("listPartitionReassignments", To::Anyone, &request).await {
-            Err(failure) if failure.code == ErrorCode::UnsupportedVersion => return Ok(Moves::new()),
-            answer => answer?,
-        };
+    let answer = match client.ask("listPartitionReassignments", To::Anyone, &request).await {
+        Err(failure) if failure.code == ErrorCode::UnsupportedVersion => return Ok(Moves::new()),
+        answer => answer?,
+    };
     ClientError::check(answer.error_code, answer.error_message.as_deref())?;
     let topics = answer.topics.into_iter().flat_map(|topic| {
         let name = topic.name;

@@ -16,13 +16,10 @@ use ottla_client::client::{Client, To};
 use ottla_messages::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsTopic,
 };
-use ottla_messages::create_partitions_response::CreatePartitionsResponse;
 use ottla_messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
-use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
-use ottla_messages::delete_topics_response::DeleteTopicsResponse;
 use ottla_messages::metadata_response::MetadataResponse;
 use ottla_text::java_regex;
 use ottla_text::json::Json;
@@ -95,7 +92,7 @@ async fn create(client: &mut Client, options: &Options) -> Result<(), ToolExit> 
         topics: vec![topic],
         ..CreateTopicsRequest::default()
     };
-    let answer: CreateTopicsResponse = client.ask("createTopics", To::Anyone, &request).await?;
+    let answer = client.ask("createTopics", To::Anyone, &request).await?;
     for topic in &answer.topics {
         match ClientError::check(topic.error_code, topic.error_message.as_deref()) {
             Ok(()) => print_line(format_args!("Created topic {}.", topic.name)),
@@ -131,7 +128,7 @@ async fn add_partitions(client: &mut Client, options: &Options) -> Result<(), To
         timeout_ms: 30_000,
         validate_only: false,
     };
-    let answer: CreatePartitionsResponse = client.ask("createPartitions", To::Anyone, &request).await?;
+    let answer = client.ask("createPartitions", To::Anyone, &request).await?;
     for topic in &answer.results {
         ClientError::check(topic.error_code, topic.error_message.as_deref())?;
     }
@@ -155,7 +152,7 @@ async fn delete(client: &mut Client, options: &Options) -> Result<(), ToolExit> 
         topic_names: names.map(Into::into).collect(),
         timeout_ms: 30_000,
     };
-    let answer: DeleteTopicsResponse = client.ask("deleteTopics", To::Anyone, &request).await?;
+    let answer = client.ask("deleteTopics", To::Anyone, &request).await?;
     for topic in &answer.responses {
         ClientError::check(topic.error_code, topic.error_message.as_deref())?;
     }

@@ -14,7 +14,6 @@ use ottla_messages::Message;
 use ottla_messages::init_producer_id_request::InitProducerIdRequest;
 use ottla_messages::init_producer_id_response::InitProducerIdResponse;
 use ottla_messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
-use ottla_messages::write_txn_markers_response::WriteTxnMarkersResponse;
 use ottla_types::ErrorCode;
 
 /// The error if neither `--start-offset` nor `--producer-id` is given.
@@ -110,7 +109,7 @@ async fn write_marker(client: &mut Client, partition: &TopicPartition, producer:
             transaction_version: 0,
         }],
     };
-    let answer: WriteTxnMarkersResponse = client.ask("abortTransaction", To::Node(leader), &request).await?;
+    let answer = client.ask("abortTransaction", To::Node(leader), &request).await?;
     let topics = answer.markers.iter().flat_map(|marker| &marker.topics);
     let mut partitions = topics.flat_map(|topic| &topic.partitions);
     partitions.try_for_each(|partition| {

@@ -19,7 +19,6 @@ use ottla_client::client::{Client, To};
 use ottla_messages::describe_transactions_request::DescribeTransactionsRequest;
 use ottla_messages::describe_transactions_response::DescribeTransactionsResponse;
 use ottla_messages::list_transactions_request::ListTransactionsRequest;
-use ottla_messages::list_transactions_response::ListTransactionsResponse;
 use ottla_messages::{Message, describe_transactions_response as described, list_transactions_response as listed};
 use ottla_system as system;
 use ottla_types::{ErrorCode, NodeId};
@@ -130,7 +129,7 @@ async fn listings(
 ) -> Result<Vec<(NodeId, listed::TransactionState)>, ClientError> {
     let mut found = Vec::new();
     for (broker, _) in client.brokers("listTransactions(api=METADATA)").await? {
-        let answer: ListTransactionsResponse = client.ask("listTransactions", To::Node(broker), request).await?;
+        let answer = client.ask("listTransactions", To::Node(broker), request).await?;
         let unexpected =
             format!("ListTransactions request sent to broker {broker} failed with an unexpected exception");
         ClientError::check(answer.error_code, Some(&unexpected))?;

@@ -8,7 +8,7 @@ use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{Client, To};
 use ottla_messages::describe_producers_request::{DescribeProducersRequest, TopicRequest};
-use ottla_messages::describe_producers_response::{DescribeProducersResponse, ProducerState};
+use ottla_messages::describe_producers_response::ProducerState;
 use ottla_types::{ErrorCode, NodeId};
 use std::collections::BTreeSet;
 
@@ -34,7 +34,7 @@ pub async fn producers(
             partition_indexes: vec![partition.index],
         }],
     };
-    let answer: DescribeProducersResponse = client.ask("describeProducers", To::Node(broker), &request).await?;
+    let answer = client.ask("describeProducers", To::Node(broker), &request).await?;
     let topic = answer.topics.into_iter().next().unwrap_or_default();
     let found = topic.partitions.into_iter().next().unwrap_or_default();
     ClientError::check(found.error_code, found.error_message.as_deref())?;

@@ -25,7 +25,6 @@ use ottla_messages::join_group_response::JoinGroupResponse;
 use ottla_messages::leave_group_request::{LeaveGroupRequest, MemberIdentity};
 use ottla_messages::leave_group_response::LeaveGroupResponse;
 use ottla_messages::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
-use ottla_messages::sync_group_response::SyncGroupResponse;
 use ottla_messages::wire::Reader;
 use ottla_messages::writer::Writer;
 use ottla_system::locks::Mutex;
@@ -105,7 +104,7 @@ impl Member {
         let node = self.coordinator.find(client).await?;
         let mut link = client.link(node, "joinGroup").await?;
         let timeout = self.settings.max_poll_interval + MARGIN;
-        let joined: JoinGroupResponse = ask(&mut link, &self.join_request(topics), timeout).await?;
+        let joined = ask(&mut link, &self.join_request(topics), timeout).await?;
         if ErrorCode::from_code(joined.error_code) == ErrorCode::MemberIdRequired {
             self.id = joined.member_id;
             return Err(ClientError::new(ErrorCode::MemberIdRequired, ""));
@@ -138,7 +137,7 @@ impl Member {
                 _ => Vec::new(),
             },
         };
-        let synced: SyncGroupResponse = ask(&mut link, &request, timeout).await?;
+        let synced = ask(&mut link, &request, timeout).await?;
         ClientError::check(synced.error_code, None)?;
         self.heartbeat_task = Tasks::new();
         self.heartbeat_task.spawn(send_heartbeats(

@@ -95,7 +95,7 @@ impl Member {
         let mut link = client.link(node, "consumerGroupHeartbeat").await?;
         let whole = self.whole_heartbeat(topics, owned, &names);
         let timeout = self.settings.client.request_timeout;
-        let answer: ConsumerGroupHeartbeatResponse = ask(&mut link, &whole, timeout).await?;
+        let answer = ask(&mut link, &whole, timeout).await?;
         ClientError::check(answer.error_code, answer.error_message.as_deref())?;
         self.epoch.store(answer.member_epoch);
         let mut assigned = answer.assignment.iter().flat_map(|response| &response.topic_partitions);

@@ -7,7 +7,7 @@ use crate::client::coordinators::CoordinatorKey;
 use crate::client::failure::ClientError;
 use crate::client::link::Link;
 use compact_str::CompactString;
-use ottla_messages::Message;
+use ottla_messages::Request;
 use ottla_system::locks::Mutex;
 use ottla_system::{Instant, Tasks};
 use ottla_types::{ErrorCode, NodeId};
@@ -137,11 +137,7 @@ impl Member {
 
 /// Sends a request to the coordinator. A connection error becomes NOT_COORDINATOR, so that the caller looks for the
 /// coordinator again.
-pub(super) async fn ask<Q: Message, A: Message>(
-    link: &mut Link,
-    request: &Q,
-    timeout: Duration,
-) -> Result<A, ClientError> {
+pub(super) async fn ask<Q: Request>(link: &mut Link, request: &Q, timeout: Duration) -> Result<Q::Answer, ClientError> {
     let version = link.version::<Q>().ok_or_else(ClientError::unsupported::<Q>)?;
     let answer = link.connection.call(request, version, timeout).await;
     answer.map_err(|error| ClientError::new(ErrorCode::NotCoordinator, error.to_string()))

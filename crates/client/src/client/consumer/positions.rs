@@ -11,13 +11,12 @@ use crate::client::partitions::{EARLIEST, LATEST};
 use compact_str::CompactString;
 use ottla_messages::Message;
 use ottla_messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
-use ottla_messages::list_offsets_response::ListOffsetsResponse;
 use ottla_messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use ottla_messages::offset_commit_response::OffsetCommitResponse;
 use ottla_messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics};
-use ottla_messages::offset_fetch_response::{OffsetFetchResponse, OffsetFetchResponsePartitions};
+use ottla_messages::offset_fetch_response::OffsetFetchResponsePartitions;
 use ottla_types::{ErrorCode, NodeId};
 
 /// Last version of OffsetCommit and OffsetFetch that contains topic names. Later versions contain topic ids.
@@ -96,7 +95,7 @@ impl Consumer {
             let node = member.coordinator.find(&mut self.client).await?;
             self.client.ask_leader(NEWEST, "offsetFetch", node, &request).await
         };
-        let answer: OffsetFetchResponse = match asked.await {
+        let answer = match asked.await {
             Err(failure) if is_retriable(failure.code) => {
                 member.coordinator.forget();
                 return Ok(());
@@ -198,7 +197,7 @@ impl Consumer {
         };
         let last = ListOffsetsRequest::LAST_VERSION;
         let answer = self.client.ask_leader(last, "listOffsets", leader, &request);
-        let answer: ListOffsetsResponse = match answer.await {
+        let answer = match answer.await {
             Err(failure) if failure.code == ErrorCode::NetworkException => {
                 self.lose(leader);
                 return Ok(());
@@ -237,7 +236,7 @@ impl Consumer {
         };
         let node = member.coordinator.find(&mut self.client).await?;
         let answer = self.client.ask_leader(NEWEST, "offsetCommit", node, &request);
-        let answer: OffsetCommitResponse = answer.await.inspect_err(|_| member.coordinator.forget())?;
+        let answer = answer.await.inspect_err(|_| member.coordinator.forget())?;
         for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
             if !self.is_served(partition.error_code)? {
                 let code = ErrorCode::from_code(partition.error_code);

@@ -313,7 +313,7 @@ impl Session {
             ..request
         };
         (self.epoch, self.partitions) = (self.epoch.checked_add(1).unwrap_or(1), wanted.clone());
-        let answer: ShareFetchResponse = self.link.ask(&request).await?.ok()?;
+        let answer = self.link.ask(&request).await?.ok()?;
         for data in answer.responses.iter().flat_map(|topic| &topic.partitions) {
             if let Err(failure) = ClientError::check(data.acknowledge_error_code, None) {
                 warn!(

@@ -11,9 +11,7 @@ use crate::client::producer::queue::Identity;
 use crate::client::producer::{Producer, Shared};
 use compact_str::CompactString;
 use ottla_messages::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
-use ottla_messages::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
 use ottla_messages::end_txn_request::EndTxnRequest;
-use ottla_messages::end_txn_response::EndTxnResponse;
 use ottla_types::{ErrorCode, NodeId};
 
 /// Last versions of AddPartitionsToTxn and EndTxn before KIP-890. With later versions, the end of a transaction changes
@@ -100,8 +98,7 @@ async fn end(shared: &Shared, client: &mut Client, id: &CompactString, identity:
         committed: true,
     };
     let node = coordinator(client, id).await?;
-    let answer = client.ask_leader(NEWEST_END, "endTxn", node, &request);
-    let answer: EndTxnResponse = answer.await?;
+    let answer = client.ask_leader(NEWEST_END, "endTxn", node, &request).await?;
     ClientError::check(answer.error_code, None)?;
     let mut state = shared.state.lock();
     state.queues.iter_mut().for_each(|queue| queue.is_enlisted = false);
@@ -135,8 +132,9 @@ async fn add_partitions(
         ..AddPartitionsToTxnRequest::default()
     };
     let node = coordinator(client, id).await?;
-    let answer = client.ask_leader(NEWEST_ADD, "addPartitionsToTxn", node, &request);
-    let answer: AddPartitionsToTxnResponse = answer.await?;
+    let answer = client
+        .ask_leader(NEWEST_ADD, "addPartitionsToTxn", node, &request)
+        .await?;
     for topic in &answer.results_by_topic_v3_and_below {
         for partition in &topic.results_by_partition {
             ClientError::check(partition.partition_error_code, None)?;
