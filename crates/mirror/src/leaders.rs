@@ -156,19 +156,9 @@ impl Leaders {
     }
 }
 
-/// Whether a later attempt may work.
-pub(crate) fn is_temporary(failure: &ClientError) -> bool {
-    use ErrorCode::*;
-    failure.is_temporary()
-        || matches!(
-            failure.code,
-            NotEnoughReplicas
-                | NotEnoughReplicasAfterAppend
-                | ReplicaNotAvailable
-                | RequestTimedOut
-                | UnknownTopicId
-                | UnknownTopicOrPartition
-        )
+/// Whether a later attempt may work. A corrupt batch would be sent again as it is.
+fn is_temporary(failure: &ClientError) -> bool {
+    failure.code.is_retriable_except(&[ErrorCode::CorruptMessage])
 }
 
 pub(crate) fn error(code: ErrorCode) -> ClientError {

@@ -12,6 +12,7 @@ use crate::workers::{Work, Workers};
 use ottla_client::hosting::{BoxFuture, Caller, FoundSchema, Host, Registry, SchemaName};
 use ottla_http::server::{Request, Response};
 use ottla_system::Instant;
+use ottla_types::Backoff;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -149,7 +150,7 @@ impl Service {
         if *next_write > Instant::now() {
             sleep_until(*next_write).await;
         }
-        let mut pause = RETRY_PAUSE;
+        let mut backoff = Backoff::new(RETRY_PAUSE, MAX_RETRY_PAUSE);
         loop {
             let began = Instant::now();
             match self.try_write(request, pending).await {
@@ -169,8 +170,7 @@ impl Service {
                 Err(WriteError::Refused(error)) => return Err(error),
                 Err(WriteError::Unavailable(error)) => {
                     *failure = error;
-                    sleep(pause).await;
-                    pause = MAX_RETRY_PAUSE.min(2 * pause);
+                    sleep(backoff.next_pause()).await;
                 }
             }
         }

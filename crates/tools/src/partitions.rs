@@ -16,7 +16,7 @@ use ottla_messages::delete_records_request::{
 };
 use ottla_messages::delete_records_response::{LossAtStake, LostRange};
 use ottla_system::Instant;
-use ottla_types::{ErrorCode, Offset};
+use ottla_types::{Backoff, ErrorCode, Offset};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io;
@@ -191,14 +191,14 @@ async fn wait(
     timeout: Duration,
 ) -> Result<LossAtStake, ToolExit> {
     let until = Instant::now() + timeout;
-    let mut pause = BACKOFF;
+    let mut backoff = Backoff::new(BACKOFF, MAX_PAUSE);
     loop {
-        sleep(pause).await;
+        sleep(backoff.next_pause()).await;
         match ask(client, partition, &AcceptedLoss::default()).await {
             Ok(left) if !is_pending(accepted, &left) => return Ok(left),
             // The leader may hand over to a replica with a longer log, so there may be none for a moment.
             Err(failure) if failure.code != ErrorCode::LeaderNotAvailable => return Err(failure.into()),
-            _ if Instant::now() < until => pause = MAX_PAUSE.min(pause * 2),
+            _ if Instant::now() < until => {}
             _ => {
                 return Err(ToolExit::failed(format!(
                     "The leader of {partition} has not given up the records yet, but may still do so. See that \

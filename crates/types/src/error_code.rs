@@ -44,6 +44,51 @@ impl ErrorCode {
     pub fn is_none(self) -> bool {
         self == ErrorCode::None
     }
+
+    /// Whether the same request may succeed later. These are the errors that Kafka's protocol calls retriable.
+    pub fn is_retriable(self) -> bool {
+        use ErrorCode::*;
+        matches!(
+            self,
+            ConcurrentTransactions
+                | CoordinatorLoadInProgress
+                | CoordinatorNotAvailable
+                | CorruptMessage
+                | ElectionNotNeeded
+                | EligibleLeadersNotAvailable
+                | FencedLeaderEpoch
+                | FetchSessionIdNotFound
+                | FetchSessionTopicIdError
+                | InconsistentTopicId
+                | InvalidFetchSessionEpoch
+                | InvalidShareSessionEpoch
+                | KafkaStorageError
+                | LeaderNotAvailable
+                | ListenerNotFound
+                | NetworkException
+                | NotController
+                | NotCoordinator
+                | NotEnoughReplicas
+                | NotEnoughReplicasAfterAppend
+                | NotLeaderOrFollower
+                | OffsetNotAvailable
+                | PreferredLeaderNotAvailable
+                | ReplicaNotAvailable
+                | RequestTimedOut
+                | ShareSessionLimitReached
+                | ShareSessionNotFound
+                | ThrottlingQuotaExceeded
+                | UnknownLeaderEpoch
+                | UnknownTopicId
+                | UnknownTopicOrPartition
+                | UnstableOffsetCommit
+        )
+    }
+
+    /// Like `is_retriable`, for a caller to which some of these errors are final.
+    pub fn is_retriable_except(self, exceptions: &[ErrorCode]) -> bool {
+        self.is_retriable() && !exceptions.contains(&self)
+    }
 }
 
 /// Converts a name such as `NotController` to a Java constant such as `NOT_CONTROLLER`.

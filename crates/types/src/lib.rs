@@ -5,6 +5,7 @@
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![warn(clippy::unwrap_used)]
 
+mod backoff;
 pub mod clock;
 pub mod error_code;
 pub mod protocol;
@@ -12,6 +13,7 @@ pub mod rules;
 pub mod seeded;
 pub mod topics;
 
+pub use backoff::Backoff;
 pub use error_code::ErrorCode;
 pub use ottla_messages::uuid::Uuid;
 

@@ -106,18 +106,14 @@ impl Client {
     }
 }
 
-/// Whether a request to a coordinator may succeed later, possibly on another broker: the coordinator has moved, is
-/// loading or unreachable, or is still ending an earlier transaction.
-pub(crate) fn is_retriable(error: ErrorCode) -> bool {
-    use ErrorCode::{
-        ConcurrentTransactions, CoordinatorLoadInProgress, CoordinatorNotAvailable, NetworkException, NotCoordinator,
-    };
-    matches!(
-        error,
-        ConcurrentTransactions
-            | CoordinatorLoadInProgress
-            | CoordinatorNotAvailable
-            | NetworkException
-            | NotCoordinator
-    )
+/// Whether a request to a coordinator may succeed later, possibly on another broker. A timeout means that the time for
+/// the call is over, and the errors of single partitions are for the caller to judge.
+pub fn is_retriable(error: ErrorCode) -> bool {
+    use ErrorCode::{RequestTimedOut, UnknownTopicId, UnknownTopicOrPartition, UnstableOffsetCommit};
+    error.is_retriable_except(&[
+        RequestTimedOut,
+        UnknownTopicId,
+        UnknownTopicOrPartition,
+        UnstableOffsetCommit,
+    ])
 }

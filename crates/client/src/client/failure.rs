@@ -62,18 +62,18 @@ impl ClientError {
         )
     }
 
-    /// Whether a partition's leader is changing or busy, so that a later attempt may work.
+    /// Whether a user who waits for the result should try again. A missing topic, too few replicas and a corrupt batch
+    /// are reported at once, and a timeout has used up the time for retries.
     pub fn is_temporary(&self) -> bool {
-        use ErrorCode::*;
-        matches!(
-            self.code,
-            NetworkException
-                | NotLeaderOrFollower
-                | LeaderNotAvailable
-                | OffsetNotAvailable
-                | KafkaStorageError
-                | ThrottlingQuotaExceeded
-        )
+        use ErrorCode::{CorruptMessage, NotEnoughReplicas, RequestTimedOut, UnknownTopicId, UnknownTopicOrPartition};
+        let exceptions = [
+            CorruptMessage,
+            NotEnoughReplicas,
+            RequestTimedOut,
+            UnknownTopicId,
+            UnknownTopicOrPartition,
+        ];
+        self.code.is_retriable_except(&exceptions)
     }
 
     /// Turns an error code into a failure, with Kafka's usual message if the answer has none.

@@ -6,14 +6,12 @@ use ottla_decisions::metadata::Image;
 use ottla_messages::Request;
 use ottla_node::broker::NodeAccess;
 use ottla_system::Instant;
-use ottla_types::NodeId;
+use ottla_types::{Backoff, NodeId};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// Pause between two attempts. It doubles up to the maximum.
-const FIRST_PAUSE: Duration = Duration::from_millis(1);
-const MAX_PAUSE: Duration = Duration::from_millis(20);
+const BACKOFF: Backoff = Backoff::from_millis(1, 20);
 /// Time limit for one request. The node may be paused while it handles it.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -90,13 +88,12 @@ where
     F: Future<Output = Result<Option<T>, Error>>,
 {
     let deadline = Instant::now() + time_limit;
-    let mut pause = FIRST_PAUSE;
+    let mut backoff = BACKOFF;
     loop {
         let result = attempt().await?;
         if result.is_some() || Instant::now() >= deadline {
             return Ok(result);
         }
-        sleep(pause).await;
-        pause = MAX_PAUSE.min(2 * pause);
+        sleep(backoff.next_pause()).await;
     }
 }

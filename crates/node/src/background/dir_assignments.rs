@@ -14,7 +14,7 @@ use ottla_messages::assign_replicas_to_dirs_request::{
 };
 use ottla_system::blocking::may_take_long;
 use ottla_system::{Instant, spawn_blocking};
-use ottla_types::{ErrorCode, Uuid};
+use ottla_types::{Backoff, ErrorCode, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -28,9 +28,8 @@ pub const PLACED_AT_ONCE: usize = 2250;
 /// Number of logs that are created between two reports. The report of a damaged log must not wait for thousands.
 const CREATED_AT_ONCE: usize = 250;
 
-/// Pause after the first failed request. It doubles with each further failure.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const MAX_PAUSE: Duration = Duration::from_secs(10);
+/// The pauses after failed requests.
+const BACKOFF: Backoff = Backoff::from_millis(100, 10_000);
 /// Maximum time for which a start waits until the controller knows the log dirs.
 const MAX_DELAY: Duration = Duration::from_secs(5);
 /// How long a stopping broker continues to report log dirs.
@@ -167,7 +166,7 @@ pub async fn report_dirs(
     channel: &dyn ControllerChannel,
     placed: &[Placed],
 ) {
-    let mut pause = FIRST_PAUSE;
+    let mut backoff = BACKOFF;
     loop {
         let request = request(replica_manager, broker_epoch.load(Ordering::Relaxed), placed);
         match channel.assign_replicas(request).await {
@@ -178,8 +177,7 @@ pub async fn report_dirs(
             }
             Err(_) => warn!("could not report the log dirs of replicas to the controller: it cannot be reached"),
         }
-        sleep(pause).await;
-        pause = (pause * 2).min(MAX_PAUSE);
+        sleep(backoff.next_pause()).await;
     }
 }
 

@@ -11,7 +11,7 @@ use ottla_messages::broker_heartbeat_request::BrokerHeartbeatRequest;
 use ottla_messages::broker_heartbeat_response::BrokerHeartbeatResponse;
 use ottla_messages::broker_registration_request::BrokerRegistrationRequest;
 use ottla_system::{Instant, JoinHandle, critical_task};
-use ottla_types::{ErrorCode, Uuid};
+use ottla_types::{Backoff, ErrorCode, Uuid};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -19,10 +19,10 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout_at};
 use tracing::warn;
 
-/// Pause after the first failed request. It doubles with each further failure.
-const FIRST_BACKOFF: Duration = Duration::from_millis(100);
-/// Short, so that the broker soon notices when the session of its previous incarnation ends.
-const MAX_REGISTRATION_BACKOFF: Duration = Duration::from_millis(250);
+/// It stays short, so that the broker soon notices when the session of its previous incarnation ends.
+const REGISTRATION_BACKOFF: Backoff = Backoff::from_millis(100, 250);
+/// Pause after the first failed heartbeat.
+const FIRST_HEARTBEAT_PAUSE: Duration = Duration::from_millis(200);
 /// Pause between heartbeats during a controlled shutdown, while other brokers take over the leaderships.
 const SHUTDOWN_PAUSE: Duration = Duration::from_millis(50);
 
@@ -244,7 +244,7 @@ impl Drop for FenceRequest<'_> {
 /// Registers until the controller accepts, and returns the broker epoch. Only UNSUPPORTED_VERSION ends the attempts, so
 /// the caller has to limit the time.
 async fn register(channel: &dyn ControllerChannel, request: &BrokerRegistrationRequest) -> Result<i64, NotRegistered> {
-    let mut backoff = FIRST_BACKOFF;
+    let mut backoff = REGISTRATION_BACKOFF;
     let mut told = ErrorCode::None;
     loop {
         if let Ok(response) = channel.register(request.clone()).await {
@@ -262,8 +262,7 @@ async fn register(channel: &dyn ControllerChannel, request: &BrokerRegistrationR
                 _ => {}
             }
         }
-        sleep(backoff).await;
-        backoff = (backoff * 2).min(MAX_REGISTRATION_BACKOFF);
+        sleep(backoff.next_pause()).await;
     }
 }
 
@@ -276,13 +275,14 @@ impl HeartbeatTask {
         if self.published.wait_until(known).await.is_none() {
             return;
         }
-        let mut backoff = FIRST_BACKOFF;
+        // No pause exceeds the heartbeat interval, because a controller that has just recovered fences silent brokers.
+        let mut backoff = Backoff::new(FIRST_HEARTBEAT_PAUSE, self.interval);
         loop {
             let wanted_state = self.wanted_state.borrow_and_update().clone();
             let answer = self.channel.heartbeat(self.request(&wanted_state)).await;
             let pause = match answer {
                 Ok(response) if response.error_code == 0 => {
-                    backoff = FIRST_BACKOFF;
+                    backoff.reset();
                     self.offline_known.send_replace(wanted_state.offline.len());
                     if !wanted_state.shut_down {
                         self.register_log_dirs().await;
@@ -293,10 +293,7 @@ impl HeartbeatTask {
                     if refused.is_ok() {
                         self.look_up_registration().await;
                     }
-                    // The pause never exceeds the heartbeat interval, because a controller that has just recovered
-                    // fences silent brokers.
-                    backoff = (backoff * 2).min(self.interval);
-                    backoff
+                    backoff.next_pause()
                 }
             };
             if *self.state.borrow() == BrokerState::ShuttingDown {

@@ -19,7 +19,7 @@ use ottla_disk::log::ActiveProducer;
 use ottla_system::blocking::may_take_long;
 use ottla_types::clock::SharedClock;
 use ottla_types::rules::{Rule, is_switched_on};
-use ottla_types::{ErrorCode, Offset, PartitionId, ProducerEpoch, ProducerId, Uuid};
+use ottla_types::{Backoff, ErrorCode, Offset, PartitionId, ProducerEpoch, ProducerId, Uuid};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,9 +28,8 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::warn;
 
-/// First pause before transactions are checked again that may still end normally. It doubles each time.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const MAX_PAUSE: Duration = Duration::from_secs(10);
+/// The pauses before transactions are checked again that may still end normally.
+const BACKOFF: Backoff = Backoff::from_millis(100, 10_000);
 
 /// Maximum time for which the coordinators refuse producers until all open transactions were checked. These transactions
 /// themselves stay held in their partitions for as long as it takes.
@@ -92,7 +91,7 @@ impl OpenTransactions {
         let checking = async {
             self.hanging.end_all(self.open, &held, &is_overdue).await;
             while !self.hanging.transactions.forget_endings().await {
-                sleep(MAX_PAUSE).await;
+                sleep(BACKOFF.max_pause()).await;
             }
         };
         tokio::select! {
@@ -143,7 +142,7 @@ impl Hanging {
     /// Checks the transactions again and again until all have ended. Producers are released after the first round in
     /// which no check came too early, or when the hold is overdue.
     async fn end_all(&self, mut open: Vec<Open>, held: &[Arc<Partition>], is_overdue: &AtomicBool) {
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = BACKOFF;
         loop {
             let waiting = self.check_all(&mut open).await;
             if waiting.is_empty() || is_overdue.load(Ordering::Relaxed) {
@@ -161,12 +160,10 @@ impl Hanging {
                         .for_each(|partition| partition.state().log.markers_are_complete())
                 });
             }
-            sleep(pause).await;
-            pause = if waiting.is_empty() {
-                MAX_PAUSE.min(pause * 2)
-            } else {
-                FIRST_PAUSE
-            };
+            sleep(backoff.next_pause()).await;
+            if !waiting.is_empty() {
+                backoff.reset();
+            }
         }
     }
 

@@ -12,7 +12,7 @@ use ottla_system::blocking::may_take_long;
 use ottla_system::locks::{Mutex, MutexGuard};
 use ottla_system::{Instant, spawn_blocking};
 use ottla_types::clock::Uptime;
-use ottla_types::{ErrorCode, LeaderEpoch, Timestamp};
+use ottla_types::{Backoff, ErrorCode, LeaderEpoch, Timestamp};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -91,7 +91,7 @@ impl<M: Machine> Shard<M> {
     pub fn pause(&self) -> Duration {
         match self.failures {
             0 | 1 => Duration::ZERO,
-            failures => (FIRST_PAUSE * 2_u32.saturating_pow(failures - 2)).min(MAX_PAUSE),
+            failures => BACKOFF.pause(failures - 2),
         }
     }
 
@@ -459,8 +459,7 @@ const TYPICAL_RECORD_BYTES: usize = 128;
 const SWEEP_EVERY: u64 = 1024;
 /// If a coordinator has run for this long, its failure is not counted together with earlier ones.
 const CALM: Duration = Duration::from_secs(60);
-/// Pause before a coordinator is loaded that has failed twice in a row. It doubles with each further failure.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const MAX_PAUSE: Duration = Duration::from_secs(10);
+/// The pauses before a coordinator is loaded that has failed at least twice in a row.
+const BACKOFF: Backoff = Backoff::from_millis(100, 10_000);
 /// Sleep time if no timer is set.
 const LONG_TIME: Duration = Duration::from_secs(3600);

@@ -12,14 +12,14 @@ use crate::replication::partition::Writer;
 use ottla_messages::fetch_response::PartitionData;
 use ottla_messages::writer::Records;
 use ottla_types::clock::Uptime;
-use ottla_types::{ErrorCode, LeaderEpoch, Offset, PartitionId, Uuid};
+use ottla_types::{Backoff, ErrorCode, LeaderEpoch, Offset, PartitionId, Uuid};
 use std::collections::{BTreeSet, HashMap};
 
 /// Topic id and partition number.
 pub type Key = (Uuid, PartitionId);
 
 /// Pause after the first failure. The maximum is `replica.fetch.backoff.ms`.
-const FIRST_PAUSE_MS: i64 = 25;
+const FIRST_PAUSE_MS: u64 = 25;
 
 /// Maximum number of partitions that one request adds to a session, so that they do not delay the others for long.
 const MAX_ADDED: usize = 250;
@@ -106,7 +106,9 @@ impl FollowedPartition {
 /// Pause after a failure. It doubles each time, because most problems disappear quickly when brokers learn of a
 /// metadata change.
 pub fn pause(failures: u32, max_ms: i64) -> i64 {
-    (FIRST_PAUSE_MS << failures.min(16)).min(max_ms)
+    Backoff::from_millis(FIRST_PAUSE_MS, max_ms.unsigned_abs())
+        .pause(failures)
+        .as_millis() as i64
 }
 
 /// All partitions of one fetcher.

@@ -12,7 +12,7 @@ use crate::quorum::metadata_log::MetadataLog;
 use crate::quorum::replica::QuorumHandle;
 use ottla_decisions::metadata::Broker;
 use ottla_system::{Tasks, connect};
-use ottla_types::NodeId;
+use ottla_types::{Backoff, NodeId};
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -30,9 +30,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1200);
 const PROBE_PAUSES_MS: [u64; 3] = [0, 20, 200];
 /// How long a controller remembers a dead broker, in case it is elected.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
-/// Limits for the pause between attempts to reach a broker for the first time.
-const MIN_BACKOFF: Duration = Duration::from_millis(100);
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
+/// The pauses between attempts to reach a broker for the first time.
+const BACKOFF: Backoff = Backoff::from_millis(100, 60_000);
 
 /// Reports that a connection to a node has closed, when it is dropped.
 pub struct DisconnectGuard(broadcast::Sender<NodeId>, NodeId);
@@ -123,21 +122,21 @@ async fn find_address(broker: &Broker, preferred: &str) -> SocketAddr {
         .endpoints
         .iter()
         .partition(|endpoint| endpoint.listener == preferred);
-    let mut backoff = MIN_BACKOFF;
+    let mut backoff = BACKOFF;
     loop {
         for endpoint in first.iter().chain(&others) {
             if let Ok(address) = probe(&endpoint.host, endpoint.port).await {
                 return address;
             }
         }
-        sleep(backoff).await;
-        if backoff < MAX_BACKOFF && backoff * 2 >= MAX_BACKOFF {
+        let pause = backoff.next_pause();
+        sleep(pause).await;
+        if pause < backoff.max_pause() && pause * 2 >= backoff.max_pause() {
             info!(
                 "No listener of broker {} can be reached from here, so its failover takes a whole session.",
                 broker.id
             );
         }
-        backoff = (backoff * 2).min(MAX_BACKOFF);
     }
 }
 

@@ -282,16 +282,7 @@ async fn produce(
     }
 }
 
+/// Letters are given up at once if the topic calls them corrupt, or if a quota forbids creating it.
 fn is_transient(error: ErrorCode) -> bool {
-    matches!(
-        error,
-        ErrorCode::LeaderNotAvailable
-            | ErrorCode::NotLeaderOrFollower
-            | ErrorCode::UnknownTopicOrPartition
-            | ErrorCode::UnknownTopicId
-            | ErrorCode::RequestTimedOut
-            | ErrorCode::KafkaStorageError
-            | ErrorCode::NotEnoughReplicas
-            | ErrorCode::NotEnoughReplicasAfterAppend
-    )
+    error.is_retriable_except(&[ErrorCode::CorruptMessage, ErrorCode::ThrottlingQuotaExceeded])
 }

@@ -17,7 +17,7 @@ use ottla_messages::{
 use ottla_system::Instant;
 use ottla_system::locks::{DASHMAP_SHARDS, Mutex};
 use ottla_types::topics::SHARE_GROUP_STATE;
-use ottla_types::{ErrorCode, NodeId, Offset};
+use ottla_types::{Backoff, ErrorCode, NodeId, Offset};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -28,9 +28,7 @@ const RETRY_FOR: Duration = Duration::from_secs(10);
 /// The same for a share partition that is in use. If an operation fails, all its consumers lose their records, so it must outlast the session of a
 /// broker that hangs, and one more attempt.
 const RETRY_IN_USE_FOR: Duration = Duration::from_secs(25);
-/// The first pause between two attempts. It doubles each time.
-const FIRST_PAUSE: Duration = Duration::from_millis(5);
-const MAX_PAUSE: Duration = Duration::from_millis(500);
+const BACKOFF: Backoff = Backoff::from_millis(5, 500);
 /// Time limit for one request to another broker.
 const TIMEOUT: Duration = Duration::from_secs(6);
 /// Maximum number of connections in one pool. Each carries one request at a time.
@@ -109,13 +107,12 @@ impl StateClient {
         key: &ShareKey,
         operation: StateOperation,
     ) -> Result<ShareState, ShareError> {
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = BACKOFF;
         loop {
             match self.ask_once(key, operation.clone()).await {
-                Err(error) if is_transient(error.code) && Instant::now() < until => sleep(pause).await,
+                Err(error) if is_transient(error.code) && Instant::now() < until => sleep(backoff.next_pause()).await,
                 result => return result,
             }
-            pause = MAX_PAUSE.min(pause * 2);
         }
     }
 
@@ -266,9 +263,13 @@ fn check(code: i16, message: &Option<CompactString>) -> Result<(), ShareError> {
     }
 }
 
+/// A share partition whose leader was replaced or whose topic is gone must end, and a timeout leaves no time for retries.
 fn is_transient(error: ErrorCode) -> bool {
-    matches!(
-        error,
-        ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable | ErrorCode::CoordinatorLoadInProgress
-    )
+    use ErrorCode::{FencedLeaderEpoch, RequestTimedOut, UnknownTopicId, UnknownTopicOrPartition};
+    error.is_retriable_except(&[
+        FencedLeaderEpoch,
+        RequestTimedOut,
+        UnknownTopicId,
+        UnknownTopicOrPartition,
+    ])
 }

@@ -13,6 +13,7 @@ use ottla_system as system;
 use ottla_system::Instant;
 use ottla_text::json::Json;
 use ottla_tls::TlsSettings;
+use ottla_types::Backoff;
 use std::path::PathBuf;
 use std::time::Duration;
 use tracing::warn;
@@ -120,7 +121,7 @@ impl Endpoint {
     /// Repeats the request with exponential backoff until it succeeds, fails for good, or `max_backoff` has passed.
     fn ask_until_answered(&self) -> Result<String, SecurityError> {
         let until = Instant::now() + self.max_backoff;
-        let mut backoff = self.backoff;
+        let mut backoff = Backoff::new(self.backoff, self.max_backoff);
         loop {
             let reason = match self.ask() {
                 Ok(text) => return Ok(text),
@@ -128,7 +129,7 @@ impl Endpoint {
                 Err(TokenRequestError::Transient(reason)) => reason,
             };
             let left = until.saturating_duration_since(Instant::now());
-            let pause = backoff.min(left);
+            let pause = backoff.next_pause().min(left);
             if pause.is_zero() {
                 return Err(reason.into());
             }
@@ -137,7 +138,6 @@ impl Endpoint {
                 without_secrets(&self.url)
             );
             system::pause(pause);
-            backoff = backoff.saturating_mul(2);
         }
     }
 

@@ -13,6 +13,7 @@ use ottla_balance::{Allowed, Goal, Move, Obstacle, Plan, Reason, Rule, Step, nex
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_system::Instant;
+use ottla_types::Backoff;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -125,7 +126,7 @@ impl Execution {
 
     async fn run_moves(&mut self, mut moves: Vec<Move>) -> Result<(), ToolExit> {
         let mut progress = Progress::new(self.throttles.rate);
-        let mut pause = MIN_PAUSE;
+        let mut idle_steps = 0;
         while !moves.is_empty() || self.snapshot.cluster.is_moving() {
             let step = next_step(&self.snapshot.cluster, &self.goal, &mut moves);
             let taken = self.take(&step).await;
@@ -138,7 +139,8 @@ impl Execution {
             }
             progress.show(&self.snapshot.cluster, &moves);
             let is_idle = step.start.is_empty() && step.elect.is_empty();
-            pause = if is_idle { PAUSE.min(pause * 2) } else { MIN_PAUSE };
+            idle_steps = if is_idle { idle_steps + 1 } else { 0 };
+            let pause = Backoff::new(MIN_PAUSE, PAUSE).pause(idle_steps);
             let waiting = step.waits_for.map(|reason| format!("Waiting for {reason}."));
             if let Some(note) = waiting.or_else(|| progress.warning()).filter(|_| pause == PAUSE) {
                 self.notes.print(note);

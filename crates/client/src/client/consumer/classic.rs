@@ -90,7 +90,7 @@ impl Member {
                 return Ok(());
             }
             ErrorCode::CoordinatorLoadInProgress => {}
-            code if is_retriable(code) || code == ErrorCode::RequestTimedOut => self.coordinator.forget(),
+            code if code.is_retriable() => self.coordinator.forget(),
             _ => return Err(failure),
         }
         sleep(self.settings.retry_backoff).await;

@@ -74,7 +74,7 @@ impl Member {
                     ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId => self.epoch.store(JOINS),
                     ErrorCode::CoordinatorLoadInProgress => {}
                     ErrorCode::UnsupportedVersion => return Err(ClientError::new(failure.code, NOT_SUPPORTED)),
-                    code if is_retriable(code) || code == ErrorCode::RequestTimedOut => self.coordinator.forget(),
+                    code if code.is_retriable() => self.coordinator.forget(),
                     _ => return Err(failure),
                 },
             }

@@ -147,7 +147,7 @@ fn note_identity(shared: &Shared, result: Result<Identity, ClientError>) -> bool
             state.wake_senders();
             false
         }
-        Err(failure) if transaction::may_pass(failure.code) => false,
+        Err(failure) if failure.code.is_retriable() => false,
         Err(failure) => {
             if shared.settings.transactional_id.is_some() {
                 shared.state.lock().fatal_error = Some(failure.clone());

@@ -353,7 +353,7 @@ impl Sender {
                 self.shared.asked.notify_one();
                 return None;
             }
-            code if may_pass(code) && batch.failures < settings.retries => {
+            code if code.is_retriable() && batch.failures < settings.retries => {
                 batch.failures += 1;
                 // Otherwise each timeout would use up a retry of all batches behind this one.
                 queue.may_pipeline = false;
@@ -395,22 +395,4 @@ impl BatchResponse {
             base_offset: response.base_offset,
         }
     }
-}
-
-/// Whether another attempt may succeed.
-fn may_pass(code: ErrorCode) -> bool {
-    matches!(
-        code,
-        ErrorCode::NetworkException
-            | ErrorCode::RequestTimedOut
-            | ErrorCode::NotLeaderOrFollower
-            | ErrorCode::LeaderNotAvailable
-            | ErrorCode::UnknownTopicOrPartition
-            | ErrorCode::NotEnoughReplicas
-            | ErrorCode::NotEnoughReplicasAfterAppend
-            | ErrorCode::CorruptMessage
-            | ErrorCode::KafkaStorageError
-            | ErrorCode::UnknownTopicId
-            | ErrorCode::ThrottlingQuotaExceeded
-    )
 }

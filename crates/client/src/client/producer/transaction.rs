@@ -12,7 +12,7 @@ use crate::client::producer::{Producer, Shared};
 use compact_str::CompactString;
 use ottla_messages::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
 use ottla_messages::end_txn_request::EndTxnRequest;
-use ottla_types::{ErrorCode, NodeId};
+use ottla_types::NodeId;
 
 /// Last versions of AddPartitionsToTxn and EndTxn before KIP-890. With later versions, the end of a transaction changes
 /// the producer epoch.
@@ -69,24 +69,10 @@ pub(super) async fn advance(shared: &Shared, client: &mut Client, id: &CompactSt
     };
     // Temporary errors are retried in the next round.
     if let Err(failure) = done
-        && !may_pass(failure.code)
+        && !failure.code.is_retriable()
     {
         shared.state.lock().fatal_error = Some(failure);
     }
-}
-
-/// Whether a request to the transaction coordinator may succeed if it is repeated.
-pub(super) fn may_pass(code: ErrorCode) -> bool {
-    matches!(
-        code,
-        ErrorCode::ConcurrentTransactions
-            | ErrorCode::CoordinatorLoadInProgress
-            | ErrorCode::CoordinatorNotAvailable
-            | ErrorCode::NetworkException
-            | ErrorCode::NotCoordinator
-            | ErrorCode::RequestTimedOut
-            | ErrorCode::UnknownTopicOrPartition
-    )
 }
 
 /// Commits with EndTxn.

@@ -4,12 +4,11 @@
 
 use crate::replication::machine::Action;
 use ottla_types::clock::Uptime;
-use ottla_types::{NodeId, Offset};
+use ottla_types::{Backoff, NodeId, Offset};
 use std::ops::Range;
 
-/// Pause after the first failed attempt. It doubles with each further one.
-const FIRST_PAUSE_MS: i64 = 50;
-const MAX_PAUSE_MS: i64 = 2_000;
+/// The pauses after failed attempts.
+const BACKOFF: Backoff = Backoff::from_millis(50, 2_000);
 /// An attempt that has written this much in vain adds a millisecond, which doubles, too.
 const WASTED_BYTES_PER_MS: u64 = 1 << 20;
 
@@ -103,7 +102,7 @@ impl Repair {
         let mut attempts = self.attempts_mut().map(std::mem::take).unwrap_or_default();
         let shift = attempts.failures.min(8);
         let wasted_ms = (failure.wasted_bytes / WASTED_BYTES_PER_MS) as i64;
-        attempts.next_at = Some(failure.now + ((FIRST_PAUSE_MS << shift).min(MAX_PAUSE_MS) + (wasted_ms << shift)));
+        attempts.next_at = Some(failure.now + (BACKOFF.pause(shift).as_millis() as i64 + (wasted_ms << shift)));
         (attempts.failures, attempts.remaining_offsets, attempts.awaited) = (shift + 1, 0, failure.awaited);
         let is_late = attempts
             .first_began
