@@ -381,6 +381,7 @@ const CRATES: &[&str] = &[
     "crate",
     "ottla_decisions",
     "ottla_disk",
+    "ottla_format",
     "ottla_client",
     "ottla_mirror",
     "ottla_node",
@@ -396,7 +397,7 @@ const CRATES: &[&str] = &[
 
 /// Crates that count as one module each.
 const UNDIVIDED: &[&str] = &[
-    "balance", "tier", "registry", "schemas", "search", "mirror", "page", "tools", "images",
+    "balance", "format", "tier", "registry", "schemas", "search", "mirror", "page", "tools", "images",
 ];
 
 /// All source files of the program and its crates.

@@ -10,7 +10,7 @@
 //!
 //! In the background, `fetcher` copies partitions from their leaders, and `background` sends heartbeats and applies
 //! retention and compaction. `tiering` copies segments to remote storage. `registry_host` runs the schema registry.
-//! `events` words what has happened for the log, `monitoring` serves metrics, `telemetry` exports those of clients, and `format` prepares log dirs.
+//! `events` words what has happened for the log, `monitoring` serves metrics, and `telemetry` exports those of clients.
 //!
 //! `--cfg schedules` builds only the modules that `tests/schedules` needs to run tasks in a chosen order.
 #![cfg_attr(schedules, allow(dead_code, unused_imports))]
@@ -29,8 +29,6 @@ pub mod coordinator;
 mod events;
 #[cfg(not(schedules))]
 mod fetcher;
-#[cfg(not(schedules))]
-pub mod format;
 pub mod logging;
 #[cfg(not(schedules))]
 mod monitoring;

@@ -1,8 +1,8 @@
 //! Texts about feature levels and releases, which both `kafka-features` and `kafka-storage` print.
 
 use ottla_decisions::metadata::{MetadataVersion, feature};
-use ottla_node::format::features;
-use ottla_node::format::features::{FEATURES, Feature};
+use ottla_format::features;
+use ottla_format::features::{FEATURES, Feature};
 
 /// Lists the level of each feature in a release. Without a name, that is the release of a new cluster.
 pub fn mapping(release: Option<&str>) -> Result<String, String> {

@@ -14,11 +14,11 @@ use crate::{Bootstrap, connect, feature_levels, java_exceptions, print_line};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_decisions::metadata::feature::METADATA_VERSION;
+use ottla_format::features;
+use ottla_format::features::FEATURES;
 use ottla_messages::api_versions_request::ApiVersionsRequest;
 use ottla_messages::api_versions_response::ApiVersionsResponse;
 use ottla_messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
-use ottla_node::format::features;
-use ottla_node::format::features::FEATURES;
 use std::collections::BTreeMap;
 
 #[rustfmt::skip]

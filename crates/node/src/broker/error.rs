@@ -1,9 +1,9 @@
 //! The error with which a node ends.
 
-use crate::format::FormatError;
 use ottla_config::ConfigError;
 use ottla_config::listener::Endpoint;
 use ottla_disk::log::DirError;
+use ottla_format::FormatError;
 use ottla_security::SecurityError;
 use std::io;
 

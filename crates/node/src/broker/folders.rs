@@ -1,12 +1,12 @@
 //! The log dirs of a node. They are locked, formatted if they are empty, and checked to belong to this node.
 
 use crate::broker::{NodeError, absolute, random};
-use crate::format::{FormatError, World, start};
 use compact_str::CompactString;
 use ottla_config::BrokerConfig;
 use ottla_decisions::metadata::Broker;
 use ottla_disk::log::{FilePool, LogDirs, LogLocation};
 use ottla_disk::storage::limits::OpenFiles;
+use ottla_format::{FormatError, World, start};
 use ottla_types::{Timestamp, Uuid};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -5,7 +5,6 @@
 use crate::broker::NodeError;
 use crate::broker::certificates;
 use crate::broker::sockets::{Bound, Socket};
-use crate::format::automatic;
 use crate::net::empty_node::EmptyNode;
 use crate::services::Process;
 use crate::session::users::UserSources;
@@ -13,6 +12,7 @@ use ottla_client::peers::security::ConnectionSecurity;
 use ottla_config::voters::Address;
 use ottla_config::{BrokerConfig, LiveConfig};
 use ottla_decisions::raft::forming::{Answer, Decision, decide};
+use ottla_format::automatic;
 use ottla_messages::describe_cluster_request::DescribeClusterRequest;
 use ottla_messages::describe_cluster_response::{DescribeClusterResponse, Membership};
 use ottla_security::tls;

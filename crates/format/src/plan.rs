@@ -1,9 +1,9 @@
 //! Decides what formatting will write, before it writes anything.
 
-use crate::format::error::FormatError;
-use crate::format::features::FeatureOptions;
-use crate::format::voters::Voter;
-use crate::format::{World, features};
+use crate::error::FormatError;
+use crate::features::FeatureOptions;
+use crate::voters::Voter;
+use crate::{World, features};
 use ottla_config::BrokerConfig;
 use ottla_decisions::metadata::{MetadataRecord, MetadataVersion, feature};
 use ottla_messages::feature_level_record::FeatureLevelRecord;

@@ -3,7 +3,7 @@
 //! A release is a level of `metadata.version`. It sets the default level of every other feature, and options can
 //! override single ones (KIP-1022). `decide` combines the two, and checks the result.
 
-use crate::format::error::FormatError;
+use crate::error::FormatError;
 use ottla_decisions::metadata::{MetadataVersion, feature};
 use std::collections::BTreeMap;
 

@@ -3,7 +3,7 @@
 //! This is the value of `--initial-controllers` (KIP-853). Entries are separated by commas, and an IPv6 address is
 //! written in brackets.
 
-use crate::format::error::FormatError;
+use crate::error::FormatError;
 use ottla_types::{NodeId, Uuid};
 use std::collections::BTreeMap;
 

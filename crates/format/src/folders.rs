@@ -4,10 +4,10 @@
 //! also gets the first snapshot, which names the voters. From release 4.4 on there is always a first snapshot, and it
 //! replaces `bootstrap.checkpoint`.
 
-use crate::format::automatic::RESERVED_ID_FILE;
-use crate::format::error::FormatError;
-use crate::format::plan::Plan;
-use crate::format::{World, checkpoint};
+use crate::automatic::RESERVED_ID_FILE;
+use crate::error::FormatError;
+use crate::plan::Plan;
+use crate::{World, checkpoint};
 use bytes::Bytes;
 use ottla_disk::storage::meta_properties;
 use ottla_disk::storage::meta_properties::MetaProperties;

@@ -3,7 +3,7 @@
 //! Both have the format of Kafka's snapshots (KIP-630): ordinary record batches, which begin with a SnapshotHeader
 //! control record and end with a SnapshotFooter. Offsets count from 0 within each file.
 
-use crate::format::voters::Voter;
+use crate::voters::Voter;
 use bytes::Bytes;
 use ottla_decisions::metadata::MetadataRecord;
 use ottla_decisions::raft::epoch::{VoterSet, voter};

@@ -1,8 +1,8 @@
 //! Formats the log dirs of a node as the controllers' answers say (`broker/forming.rs`).
 
-use crate::format::start::{all_dirs, check_empty};
-use crate::format::voters::Voter;
-use crate::format::{FormatError, Plan, World, folders};
+use crate::start::{all_dirs, check_empty};
+use crate::voters::Voter;
+use crate::{FormatError, Plan, World, folders};
 use ottla_config::BrokerConfig;
 use ottla_disk::storage::replace::replace;
 use ottla_messages::describe_cluster_response::KnownVoter;

@@ -3,8 +3,8 @@
 //! The password itself is not stored. The record has the salt, the iteration count, and the two keys that SCRAM derives
 //! from the salted password (RFC 5802).
 
-use crate::format::World;
-use crate::format::error::FormatError;
+use crate::World;
+use crate::error::FormatError;
 use bytes::Bytes;
 use ottla_decisions::auth::scram::Mechanism;
 use ottla_messages::user_scram_credential_record::UserScramCredentialRecord;

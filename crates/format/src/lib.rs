@@ -4,10 +4,13 @@
 //! Begin with `plan`, which decides what to write, and `folders`, which writes it. `start` is what a node does by
 //! itself when it starts. `features`, `voters` and `scram` turn the options of `ottla storage format` into parts of a
 //! plan.
+#![cfg(not(schedules))]
+#![cfg_attr(test, allow(clippy::too_many_lines))]
+#![warn(clippy::unwrap_used)]
 
-pub(crate) mod automatic;
-pub(crate) mod checkpoint;
-pub(crate) mod error;
+pub mod automatic;
+mod checkpoint;
+mod error;
 pub mod features;
 pub mod folders;
 pub mod plan;

@@ -5,10 +5,10 @@
 //! An empty log dir may also be a disk that is not mounted. So it is refused if it was in use at the last start, if Kafka has
 //! used the others until now, or if it should hold the metadata log while other log dirs are formatted.
 
-use crate::format::error::FormatError;
-use crate::format::folders::FolderContents;
-use crate::format::plan::Plan;
-use crate::format::{World, folders};
+use crate::error::FormatError;
+use crate::folders::FolderContents;
+use crate::plan::Plan;
+use crate::{World, folders};
 use ottla_config::BrokerConfig;
 use ottla_disk::storage::meta_properties::MetaProperties;
 use ottla_disk::storage::replace::replace;
