@@ -126,7 +126,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("tier", &["log", "storage"]),
-    ("hosting", &["auth"]),
+    ("hosting", &["auth", "metadata"]),
     ("registry", &["auth", "hosting", "schemas"]),
     (
         "registry_host",
@@ -176,6 +176,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "format",
             "logging",
             "metadata",
+            "page",
             "registry",
             "reset_memory",
         ],
@@ -196,8 +197,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "api",
             "auth",
             "coordinator",
-            "page",
             "group",
+            "hosting",
             "log",
             "metadata",
             "peers",
@@ -231,7 +232,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("images", &["broker", "client", "format", "tools"]),
-    ("page", &["auth", "client", "hosting", "metadata", "search", "share"]),
+    ("page", &["auth", "client", "hosting", "search", "share"]),
     ("search", &["client", "hosting"]),
     ("mirror", &["client"]),
     (
@@ -354,8 +355,7 @@ fn decision_modules_do_no_io() {
 #[test]
 fn decisions_depend_on_no_crate_that_does_io() {
     for name in PURE.iter().chain(&["balance", "decisions"]) {
-        let manifest = fs::read_to_string(format!("{}/crates/{name}/Cargo.toml", env!("CARGO_MANIFEST_DIR"))).unwrap();
-        for dependency in manifest.lines().filter_map(|line| line.split(['.', ' ']).next()) {
+        for dependency in manifest(name).lines().filter_map(|line| line.split(['.', ' ']).next()) {
             let does_io = match dependency.strip_prefix("ottla-") {
                 Some(own) => !PURE.contains(&own),
                 None => ["getrandom", "libc", "rustix", "tokio"].contains(&dependency),
@@ -363,6 +363,21 @@ fn decisions_depend_on_no_crate_that_does_io() {
             assert!(!does_io, "{name} depends on {dependency}");
         }
     }
+}
+
+/// `crates/embedded` puts a node and its add-ons together. So they are compiled side by side, and once.
+#[test]
+fn the_node_and_its_add_ons_do_not_depend_on_each_other() {
+    for add_on in ["mirror", "page", "registry", "search", "tools"] {
+        for (name, other) in [("node", add_on), (add_on, "node")] {
+            let depends = manifest(name).contains(&format!("ottla-{other}"));
+            assert!(!depends, "{name} depends on {other}");
+        }
+    }
+}
+
+fn manifest(name: &str) -> String {
+    fs::read_to_string(format!("{}/crates/{name}/Cargo.toml", env!("CARGO_MANIFEST_DIR"))).unwrap()
 }
 
 #[test]

@@ -192,7 +192,7 @@ impl RunningNode {
         let lacks_keys = lacks_keys(&config)?;
         check_logins(&config).await?;
         let sockets = sockets::bind(&config, &options.ports)?;
-        let watchers = monitoring_listener::bind(&config, &options.ports)?;
+        let watchers = monitoring_listener::bind(&config, &options.ports, options.page)?;
         let http = watchers.as_ref().map(|socket| socket.address);
         forming::format_if_empty(&config, &sockets, &process, options.print_line).await?;
         let folders = Folders::open(&config, open_files, clock.now(), options.print_line)?;

@@ -8,9 +8,10 @@ use crate::cluster::Cluster;
 use crate::http::{Request, Response};
 use crate::schemas::Schemas;
 use crate::sessions::Credentials;
-use crate::{Answer, Node, OwnListener, Page, cluster, parse_form, required, to_json};
+use crate::{Answer, Page, cluster, parse_form, required, to_json};
 use ottla_client::client::Client;
 use ottla_client::client::settings::{ClientSettings, Login};
+use ottla_client::hosting::page::{Node, OwnListener};
 use ottla_config::BrokerConfig;
 use ottla_config::listener::Endpoint;
 use ottla_decisions::auth::authorizer::Requester;
@@ -288,7 +289,11 @@ impl<'a> Entry<'a> {
 
     /// `None` if there is no registry, or if it demands more than the page has asked of the viewer.
     pub fn schemas(&self, viewer: &Viewer) -> Option<Schemas> {
-        self.page.node.schemas(self.listener, viewer.user(), &viewer.requester)
+        let (registry, caller) = self
+            .page
+            .node
+            .schemas(self.listener, viewer.user(), &viewer.requester)?;
+        Some(Schemas { registry, caller })
     }
 
     /// Chooses the SASL mechanism: SCRAM if the user has such credentials, else PLAIN. Trying one after the other would

@@ -5,7 +5,7 @@
 //! their ACLs, and the page never has the rights of the node.
 //!
 //! `topics`, `messages`, `search`, `groups`, `brokers`, `acls` and `schemas` read. `changes` has the actions that write.
-//! `http` checks and limits all requests to the listener, and `Node` is all that the page knows of its node.
+//! `http` decodes the requests, and `ottla_client::hosting::page` is all that the page knows of its node.
 #![cfg(not(schedules))]
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![warn(clippy::unwrap_used)]
@@ -17,11 +17,10 @@ mod changes;
 mod cluster;
 mod files;
 mod groups;
-pub mod http;
+mod http;
 mod lag;
 mod message;
 mod messages;
-mod node;
 mod rebalances;
 mod schemas;
 mod search;
@@ -29,15 +28,14 @@ mod sessions;
 mod share_groups;
 mod topics;
 
-pub use node::Node;
-pub use schemas::Schemas;
-
 use crate::access::Entry;
-use crate::http::{LOGIN, Method, Request, Response};
+use crate::http::{Method, Request, Response};
 use crate::sessions::Sessions;
 use ottla_client::client::failure::ClientError;
-use ottla_config::voters::Address;
+use ottla_client::hosting::BoxFuture;
+use ottla_client::hosting::page::{LOGIN, Node, OwnListener, WebPage, Writes};
 use ottla_decisions::auth::resource::{Operation, Resource};
+use ottla_http::server as http_server;
 use ottla_system as system;
 use ottla_system::Lane;
 use ottla_types::{ErrorCode, NodeId};
@@ -57,7 +55,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(9);
 type Answer = Result<String, Response>;
 
 /// The settings and the state of the page.
-pub struct Page {
+struct Page {
     /// The listeners of this broker, by name.
     own: BTreeMap<String, OwnListener>,
     writes: Writes,
@@ -66,34 +64,27 @@ pub struct Page {
     node: Box<dyn Node>,
 }
 
-/// A listener through which the page can reach this broker.
-pub struct OwnListener {
-    /// The address at which this machine reaches it. The advertised one may work only from outside.
-    pub address: Address,
-    /// Whether it is bound to a loopback address, so that other machines cannot reach it.
-    pub is_local: bool,
+/// Creates the page of a node.
+pub fn create(own: BTreeMap<String, OwnListener>, writes: Writes, node: Box<dyn Node>) -> Arc<dyn WebPage> {
+    Arc::new(Page {
+        own,
+        writes,
+        sessions: Sessions::default(),
+        searches: Semaphore::new(search::MAX_SEARCHES),
+        node,
+    })
 }
 
-/// Which browsers may make changes. ACLs apply in any case.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Writes {
-    Off,
-    /// The default on a loopback address: all except those behind a proxy, which may be anywhere.
-    Direct,
-    On,
+impl WebPage for Page {
+    fn answer(self: Arc<Self>, request: http_server::Request) -> BoxFuture<'static, http_server::Response> {
+        Box::pin(async move {
+            let Response { status, kind, body } = answer(self, http::decode(request)).await;
+            http_server::Response { status, kind, body }
+        })
+    }
 }
 
 impl Page {
-    pub fn new(own: BTreeMap<String, OwnListener>, writes: Writes, node: Box<dyn Node>) -> Page {
-        Page {
-            own,
-            writes,
-            sessions: Sessions::default(),
-            searches: Semaphore::new(search::MAX_SEARCHES),
-            node,
-        }
-    }
-
     fn may_write(&self, request: &Request) -> bool {
         match self.writes {
             Writes::Off => false,
@@ -103,8 +94,7 @@ impl Page {
     }
 }
 
-/// Serves all paths except `/metrics` and `/health`.
-pub async fn answer(page: Arc<Page>, request: Request) -> Response {
+async fn answer(page: Arc<Page>, request: Request) -> Response {
     if !request.path.starts_with("/api/") {
         return files::find(&request.path).unwrap_or_else(not_found);
     }

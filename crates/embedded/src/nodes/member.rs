@@ -197,6 +197,7 @@ impl Member {
             advances: start.advances.clone(),
             resets: start.resets.clone(),
             interceptor: start.faults.clone().map(|faults| faults as _),
+            page: Some(ottla_page::create),
             #[cfg(feature = "schema-registry")]
             registry: Some(ottla_registry::create),
             ..self.options.clone()

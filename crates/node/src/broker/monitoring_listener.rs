@@ -6,12 +6,12 @@ use crate::monitoring;
 use crate::monitoring::{Connections, MonitoredNode, PageHost};
 use crate::registry_host::HostedRegistry;
 use crate::services::Services;
+use ottla_client::hosting::page::{OwnListener, PageFactory, Writes};
 use ottla_config::broker::{HTTP_CLIENT_LISTENER, HTTP_LISTENER, HTTP_WRITES};
 use ottla_config::listener::Endpoint;
 use ottla_config::value::Value;
 use ottla_config::voters::Address;
 use ottla_config::{BrokerConfig, ConfigError};
-use ottla_page::{OwnListener, Page, Writes};
 use ottla_system as system;
 use ottla_system::{JoinHandle, TcpListener};
 use std::collections::BTreeMap;
@@ -29,6 +29,7 @@ pub struct HttpSocket {
     /// The address on which it listens.
     pub address: SocketAddr,
     writes: Writes,
+    page: Option<PageFactory>,
 }
 
 /// The running HTTP listener.
@@ -40,7 +41,11 @@ pub struct HttpListener {
 
 /// Opens the socket, if one is configured. This happens together with the other sockets, so that a port in use ends the
 /// start at once.
-pub fn bind(config: &BrokerConfig, ports: &sockets::Ports) -> Result<Option<HttpSocket>, NodeError> {
+pub fn bind(
+    config: &BrokerConfig,
+    ports: &sockets::Ports,
+    page: Option<PageFactory>,
+) -> Result<Option<HttpSocket>, NodeError> {
     let Some(endpoint) = config.http_endpoint()? else {
         return Ok(None);
     };
@@ -65,6 +70,7 @@ pub fn bind(config: &BrokerConfig, ports: &sockets::Ports) -> Result<Option<Http
         _starting: starting,
         address: bound,
         writes: writes(config, bound),
+        page,
     }))
 }
 
@@ -131,7 +137,9 @@ impl HttpListener {
             registry,
             is_open: Arc::clone(&is_open),
         };
-        let page = Page::new(own_listeners(sockets), http.writes, Box::new(host));
+        let page = http
+            .page
+            .map(|create| create(own_listeners(sockets), http.writes, Box::new(host)));
         let node = Arc::new(MonitoredNode::new(services.clone(), connections, page, is_open));
         let serving = system::spawn(monitoring::serve(http.socket, node.clone(), stopping));
         HttpListener { node, stop, serving }

@@ -6,6 +6,7 @@ use crate::logging::Logging;
 use crate::reset_memory::ResetMemory;
 use crate::services::Services;
 use ottla_client::hosting::RegistryFactory;
+use ottla_client::hosting::page::PageFactory;
 use ottla_config::BrokerConfig;
 use ottla_disk::storage::limits::{OpenFiles, max_open_files};
 use ottla_system as system;
@@ -45,6 +46,8 @@ pub struct NodeOptions {
     pub interceptor: Option<Arc<dyn Interceptor>>,
     /// Takes the place of the configured remote storage.
     pub store: Option<Arc<dyn Store>>,
+    /// Without it, the HTTP listener serves only metrics and probes.
+    pub page: Option<PageFactory>,
     /// `None` in a build without the schema registry.
     pub registry: Option<RegistryFactory>,
     /// Whether the node starts without its registry if the port is in use, perhaps by another registry.
@@ -67,6 +70,7 @@ impl NodeOptions {
             resets: None,
             interceptor: None,
             store: None,
+            page: None,
             registry: None,
             is_registry_optional: false,
             config,

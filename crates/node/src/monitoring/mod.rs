@@ -1,11 +1,11 @@
 //! Monitoring over HTTP: `/metrics` for Prometheus, `/health` and `/ready` for probes, and a web page. It has its own
 //! listener, which is open only if it is configured.
 //!
-//! Begin with `answer`, which maps paths to responses. `ottla_page::http` checks and limits the requests.
+//! Begin with `answer`, which maps paths to responses. `http` checks and limits the requests.
 //!
 //! - The metrics are collected for each request, from the state of this node, so they need no login. Each module
 //!   writes those of its subject through `exposition`. Only for the lag of groups are other brokers asked.
-//! - The page (`ottla_page`) shows the whole cluster. It gets its data as an ordinary Kafka client with the viewer's
+//! - The page (`crates/page`) shows the whole cluster. It gets its data as an ordinary Kafka client with the viewer's
 //!   password, so it shows only what ACLs allow that user to see.
 
 mod broker;
@@ -15,6 +15,7 @@ mod exposition;
 mod group_states;
 mod groups;
 mod high_watermarks;
+mod http;
 mod log_dirs;
 mod page_host;
 mod process;
@@ -30,13 +31,15 @@ mod transactions;
 pub use page_host::PageHost;
 
 use crate::monitoring::exposition::Exposition;
+use crate::monitoring::http::{HEALTH, METRICS, READY, Site};
 use crate::services::Services;
 use crate::session::peer::ListenerCounts;
-use ottla_page::http::{HEALTH, METRICS, READY, Request, Response, Site};
-use ottla_page::{Page, http};
+use ottla_client::hosting::page::WebPage;
+use ottla_http::server::{Request, Response};
 use ottla_system as system;
 use ottla_system::locks::Mutex;
 use ottla_system::{Instant, TcpListener};
+use ottla_text::percent::decode_leniently;
 use ottla_tls::ListenerAccess;
 use ottla_types::Timestamp;
 use std::sync::Arc;
@@ -51,7 +54,7 @@ pub type Connections = Box<dyn Fn() -> Vec<ListenerCounts> + Send + Sync>;
 pub struct MonitoredNode {
     services: Arc<Services>,
     connections: Connections,
-    page: Arc<Page>,
+    page: Option<Arc<dyn WebPage>>,
     /// Whether clients are served: false while this node starts, and once it stops.
     pub is_open: Arc<AtomicBool>,
     /// The part of the cluster that `/ready` waits for.
@@ -72,7 +75,7 @@ impl MonitoredNode {
     pub fn new(
         services: Arc<Services>,
         connections: Connections,
-        page: Page,
+        page: Option<Arc<dyn WebPage>>,
         is_open: Arc<AtomicBool>,
     ) -> MonitoredNode {
         let clock = &services.process.clock;
@@ -82,7 +85,7 @@ impl MonitoredNode {
             leaders: Default::default(),
             services,
             connections,
-            page: Arc::new(page),
+            page,
             is_open,
             awaited: Mutex::new(Some("the quorum".to_owned())),
             worked: Mutex::new((Instant::now(), Duration::ZERO)),
@@ -142,11 +145,14 @@ impl Site for Running {
 }
 
 async fn answer(node: Arc<MonitoredNode>, request: Request) -> Response {
-    match request.path.as_str() {
+    match decode_leniently(&request.path).as_str() {
         METRICS => metrics(node).await,
         HEALTH => health(&node),
         READY => readiness::answer(&node),
-        _ => ottla_page::answer(node.page.clone(), request).await,
+        _ => match node.page.clone() {
+            Some(page) => page.answer(request).await,
+            None => Response::text(404, "This node has no web page.\n"),
+        },
     }
 }
 

@@ -3,11 +3,11 @@
 use crate::registry_host::HostedRegistry;
 use crate::services::Services;
 use crate::session::users;
+use ottla_client::hosting::page::{Node, ViewedRegistry};
 use ottla_config::BrokerConfig;
 use ottla_decisions::auth::authorizer::{Authorizer, Requester};
 use ottla_decisions::auth::sasl::Mechanism;
 use ottla_decisions::metadata::Image;
-use ottla_page::{Node, Schemas};
 use ottla_types::NodeId;
 use ottla_types::clock::Clock;
 use std::sync::Arc;
@@ -57,11 +57,10 @@ impl Node for PageHost {
         users::mechanisms(config, listener)
     }
 
-    fn schemas(&self, listener: &str, user: Option<&str>, requester: &Requester) -> Option<Schemas> {
+    fn schemas(&self, listener: &str, user: Option<&str>, requester: &Requester) -> Option<ViewedRegistry> {
         let hosted = self.registry.as_ref()?;
-        hosted.admits(listener, user).then(|| Schemas {
-            registry: hosted.registry.clone(),
-            caller: hosted.caller(requester.clone()),
-        })
+        hosted
+            .admits(listener, user)
+            .then(|| (hosted.registry.clone(), hosted.caller(requester.clone())))
     }
 }

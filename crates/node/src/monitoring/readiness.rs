@@ -4,7 +4,7 @@
 
 use crate::monitoring::MonitoredNode;
 use ottla_decisions::metadata::Partition;
-use ottla_page::http::Response;
+use ottla_http::server::Response;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::sleep;
