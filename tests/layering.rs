@@ -127,7 +127,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("tier", &["log", "storage"]),
     ("hosting", &["auth", "metadata"]),
-    ("registry", &["auth", "hosting", "schemas"]),
+    ("registry", &["auth", "client", "hosting", "schemas"]),
     (
         "registry_host",
         &["api", "auth", "hosting", "peers", "services", "session"],
@@ -143,6 +143,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "share_fetch",
         &[
             "auth",
+            "client",
             "coordinator",
             "group",
             "log",
@@ -164,7 +165,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("machine", &[]),
     ("format", &["auth", "metadata", "raft", "storage"]),
     ("error", &["broker"]),
-    ("builder", &["broker", "error", "logging"]),
+    ("builder", &["broker", "client", "error", "logging"]),
     ("faults", &["broker", "error", "metadata"]),
     (
         "nodes",
@@ -183,7 +184,15 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "controls",
-        &["broker", "coordinator", "error", "faults", "metadata", "nodes"],
+        &[
+            "broker",
+            "client",
+            "coordinator",
+            "error",
+            "faults",
+            "metadata",
+            "nodes",
+        ],
     ),
     ("supervisor", &["builder", "controls", "error", "nodes"]),
     ("cluster", &["builder", "error", "nodes", "supervisor"]),
@@ -196,6 +205,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &[
             "api",
             "auth",
+            "client",
             "coordinator",
             "group",
             "hosting",
@@ -211,7 +221,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "telemetry",
         ],
     ),
-    ("client", &["peers"]),
+    ("client", &["auth", "peers"]),
     (
         "tools",
         &[
@@ -224,6 +234,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "hosting",
             "metadata",
             "mirror",
+            "peers",
             "raft",
             "registry",
             "search",

@@ -166,7 +166,7 @@ impl Message {
             ""
         };
         let first_error = if self.name.ends_with("Response") {
-            "#[inline] fn first_error(&self) -> Option<i16> { self.error() }"
+            "#[inline] fn first_refusal(&self) -> Option<(i16, Option<&str>)> { self.error() }"
         } else {
             ""
         };
@@ -463,14 +463,20 @@ impl Struct {
         for field in &self.fields {
             let name = &field.name;
             if name.ends_with("error_code") {
-                write!(code, ".or(Some(self.{name}).filter(|code| *code != 0))").unwrap();
+                let text = name.replace("error_code", "error_message");
+                let text = if self.fields.iter().any(|field| field.name == text) {
+                    format!("self.{text}.as_deref()")
+                } else {
+                    "None".to_owned()
+                };
+                write!(code, ".or_else(|| (self.{name} != 0).then(|| (self.{name}, {text})))").unwrap();
             } else if field.is_struct() && field.array && field.nullable.is_none() {
                 write!(code, ".or_else(|| self.{name}.iter().find_map({}::error))", field.base).unwrap();
             }
         }
         writeln!(
             out,
-            "        #[inline] #[allow(dead_code)] fn error(&self) -> Option<i16> {{ {code} }}"
+            "        #[inline] #[allow(dead_code)] fn error(&self) -> Option<(i16, Option<&str>)> {{ {code} }}"
         )
         .unwrap();
     }

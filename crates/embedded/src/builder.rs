@@ -1,7 +1,8 @@
 //! The options of a cluster.
 
 use crate::error::Error;
-use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use ottla_client::client::requests;
+use ottla_messages::create_topics_request::CreatableTopic;
 use ottla_node::broker::NodeOptions;
 use ottla_node::logging::Logging;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -145,23 +146,13 @@ impl Builder {
 pub fn parse_topic(text: &str) -> Result<CreatableTopic, Error> {
     let invalid = |what: &str| Error::Option(format!("the topic {text}: {what}"));
     let mut parts = text.split(':');
-    let name = parts.next().unwrap_or_default().into();
+    let name = parts.next().unwrap_or_default();
     let count = parts
         .next()
         .map_or(Some(-1), |count| count.parse().ok().filter(|count| *count > 0));
-    let config = |part: &str| {
-        let (name, value) = part.split_once('=')?;
-        Some(CreatableTopicConfig {
-            name: name.into(),
-            value: Some(value.into()),
-        })
-    };
-    Ok(CreatableTopic {
-        name,
-        num_partitions: count.ok_or_else(|| invalid("a number of partitions must follow the name, as in orders:6"))?,
-        replication_factor: -1,
-        assignments: Vec::new(),
-        configs: (parts.map(config).collect::<Option<_>>())
-            .ok_or_else(|| invalid("only configs can follow the partitions, as in prices:1:cleanup.policy=compact"))?,
-    })
+    let count = count.ok_or_else(|| invalid("a number of partitions must follow the name, as in orders:6"))?;
+    let configs: Option<Vec<_>> = parts.map(|part| part.split_once('=')).collect();
+    let configs = configs
+        .ok_or_else(|| invalid("only configs can follow the partitions, as in prices:1:cleanup.policy=compact"))?;
+    Ok(requests::new_topic(name, count, -1, configs))
 }

@@ -30,6 +30,11 @@ pub trait Message: Sized + Default + Send + Sync + 'static {
 
     /// The first error code of a response, at any depth.
     fn first_error(&self) -> Option<i16> {
+        self.first_refusal().map(|(code, _)| code)
+    }
+
+    /// Like `first_error`, with the message that the response has beside that code.
+    fn first_refusal(&self) -> Option<(i16, Option<&str>)> {
         None
     }
 

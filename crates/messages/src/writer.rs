@@ -43,6 +43,14 @@ impl Default for Records {
 }
 
 impl Records {
+    /// The batches in a field of a decoded message. Empty if the field is null.
+    pub fn received(field: Option<Records>) -> Bytes {
+        match field {
+            Some(Records::Bytes(bytes)) => bytes,
+            _ => Bytes::new(),
+        }
+    }
+
     pub fn len(&self) -> usize {
         match self {
             Records::Bytes(bytes) => bytes.len(),

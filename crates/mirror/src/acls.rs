@@ -5,24 +5,19 @@ use crate::Messages;
 use crate::origin::Origin;
 use crate::topics::{Topic, alter_configs, describe_target, in_the};
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::{Client, To};
+use ottla_client::client::{Client, To, requests};
 use ottla_config::mirror::ACLS;
 use ottla_messages::create_acls_request::{AclCreation, CreateAclsRequest};
-use ottla_messages::describe_acls_request::DescribeAclsRequest;
-use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use std::collections::HashSet;
 
-/// Matches every resource type, pattern type, operation and permission.
-const ANY: i8 = 1;
 /// The permission type of an ACL that allows.
 const ALLOW: i8 = 3;
 /// Operations, and a pattern type.
 const ALL: i8 = 2;
 const WRITE: i8 = 4;
 const PREFIXED: i8 = 4;
-/// Resource types, of an ACL and of a config.
+/// A resource type.
 const CLUSTER: i8 = 4;
-const BROKER: i8 = 4;
 const ACLS_PER_REQUEST: usize = 5_000;
 
 /// Whether a cut-over may have begun. Until the first copy of this source's ACLs, all of them are meant to last.
@@ -152,11 +147,8 @@ pub(crate) async fn copy(
         let request = CreateAclsRequest {
             creations: creations.to_vec(),
         };
-        let response = target.ask("createAcls", To::Anyone, &request).await?;
-        for result in response.results {
-            ClientError::check(result.error_code, result.error_message.as_deref())
-                .map_err(|failure| in_the("target", &failure))?;
-        }
+        let response = target.admin(&request).await?;
+        ClientError::check_all(&response).map_err(|failure| in_the("target", &failure))?;
     }
     Ok(missing.len())
 }
@@ -170,14 +162,7 @@ async fn may_allow_everyone(client: &mut Client) -> bool {
     let Some(&(broker, _)) = client.known().first() else {
         return true;
     };
-    let request = DescribeConfigsRequest {
-        resources: vec![DescribeConfigsResource {
-            resource_type: BROKER,
-            resource_name: broker.to_string().into(),
-            configuration_keys: None,
-        }],
-        ..DescribeConfigsRequest::default()
-    };
+    let request = requests::describe_configs(requests::BROKER, [broker], &[]);
     let response = client.ask("describeConfigs", To::Node(broker), &request).await;
     let configs = response
         .ok()
@@ -192,16 +177,7 @@ async fn may_allow_everyone(client: &mut Client) -> bool {
 }
 
 async fn describe(client: &mut Client) -> Result<Vec<AclCreation>, ClientError> {
-    let request = DescribeAclsRequest {
-        resource_type_filter: ANY,
-        resource_name_filter: None,
-        pattern_type_filter: ANY,
-        principal_filter: None,
-        host_filter: None,
-        operation: ANY,
-        permission_type: ANY,
-    };
-    let response = client.ask("describeAcls", To::Anyone, &request).await?;
+    let response = client.admin(&requests::describe_all_acls()).await?;
     ClientError::check(
         response.error_code,
         response.error_message.as_deref().filter(|text| !text.is_empty()),

@@ -1,16 +1,17 @@
 //! The calls to leaders, and the write path that keeps offsets.
 
-use crate::leaders::{Call, Leaders, NO_ROOM, Results, all_of, error};
+use crate::leaders::{Call, Leaders, NO_ROOM, Results, all_of};
 use bytes::Bytes;
 use compact_str::CompactString;
-use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition, by_topic, list_offsets};
-use ottla_messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
+use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition, by_topic};
+use ottla_client::client::responses::ByPartition;
+use ottla_client::client::{Client, requests};
+use ottla_messages::delete_records_request::DeleteRecordsRequest;
 use ottla_messages::delete_records_response::DeleteRecordsResponse;
-use ottla_messages::describe_producers_request::{DescribeProducersRequest, TopicRequest};
+use ottla_messages::describe_producers_request::DescribeProducersRequest;
 use ottla_messages::describe_producers_response::{DescribeProducersResponse, ProducerState};
-use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_messages::fetch_request::{FetchRequest, FetchTopic};
 use ottla_messages::fetch_response::{FetchResponse, PartitionData};
 use ottla_messages::list_offsets_request::ListOffsetsRequest;
 use ottla_messages::list_offsets_response::ListOffsetsResponse;
@@ -109,32 +110,16 @@ impl Call for Delete {
     const VERSION: i16 = 2;
 
     fn request(calls: &[(&TopicPartition, &Delete)]) -> DeleteRecordsRequest {
-        let topics = by_topic(calls.iter().copied())
-            .into_iter()
-            .map(|(name, calls)| DeleteRecordsTopic {
-                name: name.into(),
-                ottla_mirror_source: calls[0].1.topic.mirror_source.clone(),
-                partitions: Vec::from_iter(calls.iter().map(|(index, call)| DeleteRecordsPartition {
-                    partition_index: *index,
-                    offset: call.before,
-                    ..DeleteRecordsPartition::default()
-                })),
-            });
-        DeleteRecordsRequest {
-            topics: topics.collect(),
-            timeout_ms: DELETION_WAIT_MS,
+        let offsets = calls.iter().map(|(partition, call)| (*partition, call.before));
+        let mut request = requests::delete_records(offsets, DELETION_WAIT_MS);
+        for (topic, calls) in request.topics.iter_mut().zip(by_topic(calls.iter().copied()).values()) {
+            topic.ottla_mirror_source = calls[0].1.topic.mirror_source.clone();
         }
+        request
     }
 
     fn read(response: DeleteRecordsResponse, _: &[(&TopicPartition, &Delete)]) -> Results<()> {
-        let mut results = Results::new();
-        for topic in response.topics {
-            results.extend(topic.partitions.iter().map(|answer| {
-                let partition = TopicPartition::new(topic.name.as_str(), answer.partition_index);
-                (partition, ClientError::check(answer.error_code, None))
-            }));
-        }
-        results
+        checked(response, |answer| (answer.error_code, ()))
     }
 }
 
@@ -153,10 +138,7 @@ impl Fetched {
     pub(crate) fn new(answer: PartitionData) -> Result<Fetched, ClientError> {
         ClientError::check(answer.error_code, None)?;
         Ok(Fetched {
-            records: match answer.records {
-                Some(Records::Bytes(records)) => records,
-                _ => Bytes::new(),
-            },
+            records: Records::received(answer.records),
             log_start: answer.log_start_offset,
             high_watermark: answer.high_watermark,
         })
@@ -173,12 +155,11 @@ impl Call for Read {
             .into_iter()
             .map(|(name, calls)| FetchTopic {
                 topic: name.into(),
-                partitions: Vec::from_iter(calls.iter().map(|(index, Read(offset))| FetchPartition {
-                    partition: *index,
-                    fetch_offset: *offset,
-                    partition_max_bytes: READ_BYTES,
-                    ..FetchPartition::default()
-                })),
+                partitions: Vec::from_iter(
+                    calls
+                        .iter()
+                        .map(|(index, Read(offset))| requests::fetch_from(*index, *offset, READ_BYTES)),
+                ),
                 ..FetchTopic::default()
             });
         FetchRequest {
@@ -192,20 +173,21 @@ impl Call for Read {
 
     fn read(response: FetchResponse, calls: &[(&TopicPartition, &Read)]) -> Results<Fetched> {
         let mut results = Results::new();
-        for topic in response.responses {
-            for answer in topic.partitions {
-                let partition = TopicPartition::new(topic.topic.as_str(), answer.partition_index);
-                let Ok(at) = calls.binary_search_by_key(&&partition, |(asked, _)| asked) else {
-                    continue;
-                };
-                let Read(offset) = calls[at].1;
-                let result = Fetched::new(answer).and_then(|fetched| {
-                    // Earlier partitions may have filled the response.
-                    let is_left_out = fetched.records.is_empty() && *offset < fetched.high_watermark;
-                    if is_left_out { Err(error(NO_ROOM)) } else { Ok(fetched) }
-                });
-                results.insert(partition, result);
-            }
+        for (partition, answer) in response.by_partition() {
+            let Ok(at) = calls.binary_search_by_key(&&partition, |(asked, _)| asked) else {
+                continue;
+            };
+            let Read(offset) = calls[at].1;
+            let result = Fetched::new(answer).and_then(|fetched| {
+                // Earlier partitions may have filled the response.
+                let is_left_out = fetched.records.is_empty() && *offset < fetched.high_watermark;
+                if is_left_out {
+                    Err(ClientError::from(NO_ROOM))
+                } else {
+                    Ok(fetched)
+                }
+            });
+            results.insert(partition, result);
         }
         results
     }
@@ -227,7 +209,8 @@ impl Call for ReadHeader {
     }
 
     fn read(response: FetchResponse, calls: &[(&TopicPartition, &ReadHeader)]) -> Results<BatchHeader> {
-        let header = |fetched: Fetched| first_header(&fetched.records).ok_or(error(ErrorCode::OffsetNotAvailable));
+        let header =
+            |fetched: Fetched| first_header(&fetched.records).ok_or(ClientError::from(ErrorCode::OffsetNotAvailable));
         let results = as_reads(calls, |reads| Read::read(response, reads)).into_iter();
         results
             .map(|(partition, result)| (partition, result.and_then(header)))
@@ -269,22 +252,12 @@ impl Call for ListOffset {
         let timestamp = if kind == ListOffset::Start { EARLIEST } else { LATEST };
         ListOffsetsRequest {
             isolation_level: (kind == ListOffset::LastStable).into(),
-            ..list_offsets(calls.iter().map(|(partition, _)| (*partition, timestamp)).collect())
+            ..requests::list_offsets(calls.iter().map(|(partition, _)| (*partition, timestamp)))
         }
     }
 
     fn read(response: ListOffsetsResponse, _: &[(&TopicPartition, &ListOffset)]) -> Results<Offset> {
-        let mut results = Results::new();
-        for topic in response.topics {
-            results.extend(topic.partitions.iter().map(|answer| {
-                let partition = TopicPartition::new(topic.name.as_str(), answer.partition_index);
-                (
-                    partition,
-                    ClientError::check(answer.error_code, None).map(|()| answer.offset),
-                )
-            }));
-        }
-        results
+        checked(response, |answer| (answer.error_code, answer.offset))
     }
 }
 
@@ -297,36 +270,29 @@ impl Call for OpenTransactions {
     const VERSION: i16 = 0;
 
     fn request(calls: &[(&TopicPartition, &OpenTransactions)]) -> DescribeProducersRequest {
-        let topics = by_topic(calls.iter().copied())
-            .into_iter()
-            .map(|(name, calls)| TopicRequest {
-                name: name.into(),
-                partition_indexes: calls.iter().map(|(index, _)| *index).collect(),
-            });
-        DescribeProducersRequest {
-            topics: topics.collect(),
-        }
+        requests::describe_producers(calls.iter().map(|(partition, _)| *partition))
     }
 
     fn read(
         response: DescribeProducersResponse,
         _: &[(&TopicPartition, &OpenTransactions)],
     ) -> Results<Vec<ProducerState>> {
-        let mut results = Results::new();
-        for topic in response.topics {
-            for mut answer in topic.partitions {
-                answer.active_producers.retain(|producer| {
-                    producer.current_txn_start_offset >= 0 && producer.producer_id >= FIRST_RESTORED_PRODUCER_ID
-                });
-                let partition = TopicPartition::new(topic.name.as_str(), answer.partition_index);
-                results.insert(
-                    partition,
-                    ClientError::check(answer.error_code, None).map(|()| answer.active_producers),
-                );
-            }
-        }
-        results
+        checked(response, |mut answer| {
+            answer.active_producers.retain(|producer| {
+                producer.current_txn_start_offset >= 0 && producer.producer_id >= FIRST_RESTORED_PRODUCER_ID
+            });
+            (answer.error_code, answer.active_producers)
+        })
     }
+}
+
+/// `read` finds the error code and the output in the answer for a partition.
+fn checked<R: ByPartition, T>(response: R, read: impl Fn(R::Result) -> (i16, T)) -> Results<T> {
+    let results = response.by_partition().map(|(partition, answer)| {
+        let (code, output) = read(answer);
+        (partition, ClientError::check(code, None).map(|()| output))
+    });
+    results.collect()
 }
 
 /// The same call for each of these partitions.

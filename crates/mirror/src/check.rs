@@ -8,10 +8,9 @@ use crate::leaders::Leaders;
 use crate::status::Status;
 use crate::topics::{NO_TOPIC, Pair, Topic};
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::partitions::by_topic;
-use ottla_client::client::{Client, To};
-use ottla_messages::describe_log_dirs_request::{DescribableLogDirTopic, DescribeLogDirsRequest};
-use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use ottla_client::client::responses::ByPartition;
+use ottla_client::client::{Client, To, requests};
+use ottla_messages::metadata_request::MetadataRequest;
 use std::collections::BTreeMap;
 
 /// A mirror that pauses for longer than `delete.retention.ms` may have to copy a compacted topic again.
@@ -121,15 +120,9 @@ async fn missing_rights(
     side: &str,
     needed: &[(&str, u32)],
 ) -> Result<Vec<String>, ClientError> {
-    let named = |topic: &&Topic| MetadataRequestTopic {
-        name: Some(topic.name.as_str().into()),
-        ..MetadataRequestTopic::default()
-    };
     let request = MetadataRequest {
-        topics: Some(topics.iter().map(named).collect()),
-        allow_auto_topic_creation: false,
         include_topic_authorized_operations: true,
-        ..MetadataRequest::default()
+        ..requests::metadata(topics.iter().map(|topic| &topic.name))
     };
     let response = client.ask("describeTopics", To::Anyone, &request).await?;
     let told = response
@@ -153,31 +146,18 @@ async fn missing_rights(
 
 /// Adds up the largest replica of each partition. Managed services often refuse this request.
 async fn sizes(source: &mut Client, status: &Status) -> Result<BTreeMap<String, i64>, ClientError> {
-    let topics = by_topic(&status.partitions)
-        .into_iter()
-        .map(|(topic, partitions)| DescribableLogDirTopic {
-            topic: topic.into(),
-            partitions: partitions.into_iter().map(|(index, _)| index).collect(),
-        });
-    let request = DescribeLogDirsRequest {
-        topics: Some(topics.collect()),
-        ..DescribeLogDirsRequest::default()
-    };
+    let request = requests::describe_log_dirs(status.partitions.keys());
     let mut largest = BTreeMap::new();
     for (broker, _) in source.brokers("listNodes").await? {
         let response = source.ask("describeLogDirs", To::Node(broker), &request).await?;
-        for topic in response.results.iter().flat_map(|dir| &dir.topics) {
-            for partition in &topic.partitions {
-                let size = largest
-                    .entry((topic.name.clone(), partition.partition_index))
-                    .or_insert(0);
-                *size = partition.partition_size.max(*size);
-            }
+        for (partition, replica) in response.results.into_iter().flat_map(ByPartition::by_partition) {
+            let size = largest.entry(partition).or_insert(0);
+            *size = replica.partition_size.max(*size);
         }
     }
     let mut sizes = BTreeMap::new();
-    for ((topic, _), size) in largest {
-        *sizes.entry(topic.into()).or_insert(0) += size;
+    for (partition, size) in largest {
+        *sizes.entry(partition.topic).or_insert(0) += size;
     }
     Ok(sizes)
 }

@@ -5,8 +5,7 @@ use crate::topics::in_the;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::offsets::{self, StableOffsets};
 use ottla_client::client::partitions::TopicPartition;
-use ottla_client::client::{Client, To};
-use ottla_messages::describe_groups_request::DescribeGroupsRequest;
+use ottla_client::client::{Client, requests};
 use ottla_types::{ErrorCode, Offset};
 use std::collections::BTreeMap;
 
@@ -106,11 +105,7 @@ pub(crate) async fn follow(
 
 /// A list silently leaves out the groups that its user may not describe. Only a request with a name is refused.
 pub(crate) async fn are_hidden(source: &mut Client) -> Result<bool, ClientError> {
-    let request = DescribeGroupsRequest {
-        groups: vec!["any-group".into()],
-        ..DescribeGroupsRequest::default()
-    };
-    let response = source.ask("describeGroups", To::Anyone, &request).await;
+    let response = source.admin(&requests::describe_group("any-group")).await;
     let groups = response.map_err(|failure| in_the("source", &failure))?.groups;
     let denied = ErrorCode::GroupAuthorizationFailed.code();
     Ok(groups.iter().any(|group| group.error_code == denied))

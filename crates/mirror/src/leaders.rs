@@ -1,7 +1,7 @@
 //! Sends one kind of request to the leaders of many partitions, to all brokers at the same time.
 
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::partitions::TopicPartition;
+use ottla_client::client::partitions::{TopicPartition, leaders_in};
 use ottla_client::client::{BACKOFF, Client};
 use ottla_messages::Request;
 use ottla_system::{Instant, Tasks};
@@ -86,7 +86,7 @@ impl Leaders {
                 let failure = failures.get(&partition.topic).cloned();
                 results.insert(
                     partition.clone(),
-                    Err(failure.unwrap_or_else(|| error(ErrorCode::LeaderNotAvailable))),
+                    Err(failure.unwrap_or_else(|| ClientError::from(ErrorCode::LeaderNotAvailable))),
                 );
             }
         }
@@ -141,11 +141,10 @@ impl Leaders {
                     .collect();
             }
         };
+        self.known
+            .extend(leaders_in(&metadata.topics).filter_map(|(partition, leader)| Some((partition, leader?))));
         for topic in metadata.topics {
             let name = topic.name.unwrap_or_default();
-            let led = topic.partitions.iter().filter(|partition| partition.leader_id >= 0);
-            self.known
-                .extend(led.map(|led| (TopicPartition::new(name.as_str(), led.partition_index), led.leader_id)));
             failures.extend(
                 ClientError::check(topic.error_code, None)
                     .err()
@@ -159,10 +158,6 @@ impl Leaders {
 /// Whether a later attempt may work. A corrupt batch would be sent again as it is.
 fn is_temporary(failure: &ClientError) -> bool {
     failure.code.is_retriable_except(&[ErrorCode::CorruptMessage])
-}
-
-pub(crate) fn error(code: ErrorCode) -> ClientError {
-    ClientError::new(code, code.text())
 }
 
 /// Fails with the first error, and names its partition.

@@ -9,21 +9,15 @@ use crate::partition::COPY_AGAIN;
 use compact_str::CompactString;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
-use ottla_client::client::{Client, To};
+use ottla_client::client::requests::TOPIC;
+use ottla_client::client::{Client, requests};
 use ottla_config::keys;
 use ottla_config::mirror::{ACLS, FIRST_ENDS, PROMOTED, PROMOTING, SOURCE};
 use ottla_config::voters::Address;
-use ottla_messages::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
-use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
-use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
-use ottla_messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-};
+use ottla_messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use ottla_types::{ErrorCode, Offset, PartitionId, Uuid};
 use std::collections::BTreeMap;
 
-/// The resource type of topics.
-const TOPIC: i8 = 2;
 /// A broker limits the size of its response, and a controller that of its decision.
 pub(crate) const TOPICS_PER_REQUEST: usize = 200;
 /// The topic of a schema registry.
@@ -126,7 +120,7 @@ pub struct Survey {
 
 impl Survey {
     pub async fn new(source: &mut Client, target: &mut Client, settings: &Settings) -> Result<Survey, ClientError> {
-        let (source_cluster, sources) = describe(source, |name| settings.is_chosen(name), None)
+        let (source_cluster, sources) = describe(source, |name| settings.is_chosen(name), &[])
             .await
             .map_err(|failure| in_the("source", &failure))?;
         let (target_cluster, mut targets) = describe_target(target, |name| settings.is_chosen(name))
@@ -217,19 +211,12 @@ impl Survey {
         let new = Vec::from_iter(self.new_topics().flat_map(Topic::partitions));
         let ends = source.attempt(&each(&new, || ListOffset::HighWatermark)).await;
         let mut outcomes = self.create(target, settings, Some(&ends)).await?;
-        let mut request = CreatePartitionsRequest {
-            timeout_ms: TIMEOUT_MS,
-            ..CreatePartitionsRequest::default()
-        };
+        let counts = self.mirrored().filter_map(|(source, target)| {
+            (source.partition_count > target.partition_count).then_some((&*source.name, source.partition_count))
+        });
+        let request = requests::create_partitions(counts, TIMEOUT_MS);
         let mut changes = BTreeMap::new();
         for (source, target) in self.mirrored() {
-            if source.partition_count > target.partition_count {
-                request.topics.push(CreatePartitionsTopic {
-                    name: source.name.as_str().into(),
-                    count: source.partition_count,
-                    assignments: None,
-                });
-            }
             changes.extend(
                 Some(source.configs.changes(&target.configs))
                     .filter(|changes| !changes.is_empty())
@@ -238,7 +225,7 @@ impl Survey {
         }
         outcomes.extend(alter_configs(target, &changes).await?);
         if !request.topics.is_empty() {
-            let response = target.ask("createPartitions", To::Anyone, &request).await?;
+            let response = target.admin(&request).await?;
             outcomes.extend(
                 response
                     .results
@@ -276,7 +263,7 @@ impl Survey {
             if settings.replication_factor.is_none() {
                 // A broker that is down for a moment must not lower the factor.
                 let brokers = i16::try_from(target.cluster(true).await?.brokers.len()).unwrap_or(i16::MAX);
-                let tried = target.ask("createTopics", To::Anyone, &request).await?;
+                let tried = target.admin(&request).await?;
                 let default = tried
                     .topics
                     .iter()
@@ -288,7 +275,7 @@ impl Survey {
                 }
             }
             request.validate_only = ends.is_none();
-            let response = target.ask("createTopics", To::Anyone, &request).await?;
+            let response = target.admin(&request).await?;
             // Another mirror may have been faster, or the metadata was old.
             let created = response
                 .topics
@@ -308,16 +295,8 @@ impl Survey {
         configs.insert(SOURCE.into(), origin.to_string());
         let end = |partition| ends?.get(&partition)?.as_ref().ok().copied();
         configs.insert(FIRST_ENDS.into(), format_first_ends(source.partitions().map(end)));
-        CreatableTopic {
-            name: source.name.as_str().into(),
-            num_partitions: source.partition_count,
-            replication_factor: settings.replication_factor.unwrap_or(-1),
-            configs: Vec::from_iter(configs.into_iter().map(|(name, value)| CreatableTopicConfig {
-                name: name.into(),
-                value: Some(value.into()),
-            })),
-            ..CreatableTopic::default()
-        }
+        let factor = settings.replication_factor.unwrap_or(-1);
+        requests::new_topic(&source.name, source.partition_count, factor, configs)
     }
 }
 
@@ -332,23 +311,13 @@ fn outcome(topic: &str, code: i16, message: &Option<CompactString>) -> (String, 
 pub(crate) type Changes = BTreeMap<String, BTreeMap<String, Option<String>>>;
 
 pub(crate) async fn alter_configs(client: &mut Client, changes: &Changes) -> Result<Outcomes, ClientError> {
-    let resources = changes.iter().map(|(topic, changes)| AlterConfigsResource {
-        resource_type: TOPIC,
-        resource_name: topic.into(),
-        configs: Vec::from_iter(changes.iter().map(|(key, value)| AlterableConfig {
-            name: key.into(),
-            // 0 sets the key, and 1 deletes it.
-            config_operation: value.is_none().into(),
-            value: value.as_ref().map(Into::into),
-        })),
+    let resources = changes.iter().map(|(topic, changes)| {
+        let values = changes.iter().map(|(key, value)| (key.as_str(), value.as_deref()));
+        requests::config_change(TOPIC, topic, values)
     });
     let mut outcomes = Outcomes::new();
     for resources in Vec::from_iter(resources).chunks(TOPICS_PER_REQUEST) {
-        let request = IncrementalAlterConfigsRequest {
-            resources: resources.to_vec(),
-            validate_only: false,
-        };
-        let response = client.ask("incrementalAlterConfigs", To::Anyone, &request).await?;
+        let response = client.admin(&requests::alter_configs(resources)).await?;
         outcomes.extend(
             response
                 .responses
@@ -367,14 +336,14 @@ pub(crate) async fn describe_target(
     client: &mut Client,
     is_chosen: impl Fn(&str) -> bool,
 ) -> Result<Described, ClientError> {
-    let all_keys = keys::topic::TOPIC.iter().map(|key| key.name.into());
-    describe(client, is_chosen, Some(all_keys.collect())).await
+    let all_keys = Vec::from_iter(keys::topic::TOPIC.iter().map(|key| key.name));
+    describe(client, is_chosen, &all_keys).await
 }
 
 async fn describe(
     client: &mut Client,
     is_chosen: impl Fn(&str) -> bool,
-    keys: Option<Vec<CompactString>>,
+    keys: &[&str],
 ) -> Result<Described, ClientError> {
     let metadata = client.topics("listTopics", None).await?;
     let mut found = BTreeMap::new();
@@ -401,16 +370,7 @@ async fn describe(
     }
     let mut topics = BTreeMap::new();
     for names in Vec::from_iter(found.keys().cloned()).chunks(TOPICS_PER_REQUEST) {
-        let resources = names.iter().map(|name| DescribeConfigsResource {
-            resource_type: TOPIC,
-            resource_name: name.into(),
-            configuration_keys: keys.clone(),
-        });
-        let request = DescribeConfigsRequest {
-            resources: resources.collect(),
-            ..DescribeConfigsRequest::default()
-        };
-        let response = client.ask("describeConfigs", To::Anyone, &request).await?;
+        let response = client.admin(&requests::describe_configs(TOPIC, names, keys)).await?;
         for result in response.results {
             let Some((name, topic)) = found.remove_entry(result.resource_name.as_str()) else {
                 continue;

@@ -2,10 +2,9 @@
 
 use crate::Answer;
 use crate::cluster::Cluster;
-use ottla_client::client::To;
 use ottla_client::client::failure::ClientError;
+use ottla_client::client::requests;
 use ottla_decisions::auth::resource::{Operation, PatternType, Permission, ResourceType};
-use ottla_messages::describe_acls_request::DescribeAclsRequest;
 use ottla_types::ErrorCode;
 use serde::Serialize;
 
@@ -29,16 +28,7 @@ struct Acl<'a> {
 }
 
 pub async fn list(cluster: &mut Cluster) -> Answer {
-    let request = DescribeAclsRequest {
-        resource_type_filter: ResourceType::Any.code(),
-        resource_name_filter: None,
-        pattern_type_filter: PatternType::Any.code(),
-        principal_filter: None,
-        host_filter: None,
-        operation: Operation::Any.code(),
-        permission_type: Permission::Any.code(),
-    };
-    let answer = cluster.client.ask("describeAcls", To::Anyone, &request).await?;
+    let answer = cluster.client.admin(&requests::describe_all_acls()).await?;
     let enabled = answer.error_code != ErrorCode::SecurityDisabled.code();
     if enabled {
         ClientError::check(answer.error_code, None)?;

@@ -4,9 +4,10 @@
 //! shows the data of the others, with a warning.
 
 use crate::{Answer, to_json};
-use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::partitions::{TopicPartition, list_offsets};
+use ottla_client::client::partitions::{TopicPartition, leaders_in};
+use ottla_client::client::responses::ByPartition;
+use ottla_client::client::{Client, requests};
 use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
 use ottla_messages::describe_log_dirs_response::DescribeLogDirsResponse;
 use ottla_messages::list_offsets_request::ListOffsetsRequest;
@@ -108,8 +109,7 @@ impl Cluster {
 
     /// One topic, with its partitions in order.
     pub async fn topic(&mut self, name: &str) -> Result<MetadataResponseTopic, ClientError> {
-        let known = self.client.topics("metadata", Some(&BTreeSet::from([name]))).await?;
-        let mut topic = known.topics.into_iter().next().unwrap_or_default();
+        let mut topic = self.client.topic("metadata", name).await?;
         ClientError::check(topic.error_code, None)?;
         topic.partitions.sort_by_key(|partition| partition.partition_index);
         Ok(topic)
@@ -124,17 +124,12 @@ impl Cluster {
         }
         let mut offsets = Offsets::new();
         for (leader, partitions) in by_leader {
-            let request = list_offsets(partitions);
+            let request = requests::list_offsets(partitions);
             let answer = self.ask(leader, ListOffsetsRequest::LAST_VERSION, &request).await;
-            for topic in answer.into_iter().flat_map(|answer| answer.topics) {
-                for found in topic.partitions {
-                    self.lacks_offsets |= found.error_code != 0;
-                    if found.error_code == 0 && found.offset >= 0 {
-                        offsets.insert(
-                            TopicPartition::new(topic.name.as_str(), found.partition_index),
-                            found.offset,
-                        );
-                    }
+            for (partition, found) in answer.unwrap_or_default().by_partition() {
+                self.lacks_offsets |= found.error_code != 0;
+                if found.error_code == 0 && found.offset >= 0 {
+                    offsets.insert(partition, found.offset);
                 }
             }
         }
@@ -147,10 +142,7 @@ impl Cluster {
         if !self.may_describe {
             return dirs;
         }
-        let request = DescribeLogDirsRequest {
-            topics: None,
-            ottla_include_integrity: true,
-        };
+        let request = requests::describe_disks(true);
         for broker in brokers {
             let answer = self.ask(broker, DescribeLogDirsRequest::LAST_VERSION, &request).await;
             dirs.extend(answer.map(|answer| (broker, answer)));
@@ -165,12 +157,7 @@ pub fn name_of(topic: &MetadataResponseTopic) -> &str {
 
 /// The partitions of these topics that have a leader.
 pub fn leaders_of(topics: &[MetadataResponseTopic]) -> Leaders {
-    let mut leaders = Leaders::new();
-    for topic in topics {
-        for partition in topic.partitions.iter().filter(|partition| partition.leader_id >= 0) {
-            let key = TopicPartition::new(name_of(topic), partition.partition_index);
-            leaders.insert(key, partition.leader_id);
-        }
-    }
-    leaders
+    leaders_in(topics)
+        .filter_map(|(partition, leader)| Some((partition, leader?)))
+        .collect()
 }

@@ -12,17 +12,16 @@ use crate::{Answer, share_groups};
 use compact_str::CompactString;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
+use ottla_client::client::requests;
+use ottla_client::client::responses::{ByPartition, classic_assignment};
 use ottla_messages::Message;
 use ottla_messages::consumer_group_describe_request::ConsumerGroupDescribeRequest;
-use ottla_messages::consumer_protocol_assignment::ConsumerProtocolAssignment;
 use ottla_messages::describe_groups_request::DescribeGroupsRequest;
 use ottla_messages::describe_groups_response::DescribedGroupMember;
 use ottla_messages::list_groups_request::ListGroupsRequest;
 use ottla_messages::list_groups_response::ListedGroup;
-use ottla_messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use ottla_messages::share_group_describe_request::ShareGroupDescribeRequest;
 use ottla_messages::streams_group_describe_request::StreamsGroupDescribeRequest;
-use ottla_messages::wire::Reader;
 use ottla_system::Instant;
 use ottla_types::{NodeId, Timestamp};
 use serde::Serialize;
@@ -287,26 +286,16 @@ async fn list_of_broker(cluster: &mut Cluster, broker: NodeId) -> Groups {
 }
 
 async fn add_offsets(cluster: &mut Cluster, broker: NodeId, groups: &mut Groups) {
-    let whole = |id: &CompactString| OffsetFetchRequestGroup {
-        group_id: id.clone(),
-        topics: None,
-        ..OffsetFetchRequestGroup::default()
-    };
-    let request = OffsetFetchRequest {
-        groups: groups.keys().map(whole).collect(),
-        ..OffsetFetchRequest::default()
-    };
+    let request = requests::group_offsets(groups.keys().cloned());
     let answer = cluster.ask(broker, WITH_NAMES, &request).await;
     for fetched in answer.into_iter().flat_map(|answer| answer.groups) {
         let Some(group) = groups.get_mut(&fetched.group_id) else {
             continue;
         };
-        for topic in &fetched.topics {
-            for partition in topic.partitions.iter().filter(|found| found.committed_offset >= 0) {
-                let key = TopicPartition::new(topic.name.as_str(), partition.partition_index);
-                group.committed.insert(key, partition.committed_offset);
-            }
-        }
+        let offsets = fetched
+            .by_partition()
+            .map(|(partition, found)| (partition, found.committed_offset));
+        group.committed.extend(offsets.filter(|(_, offset)| *offset >= 0));
     }
 }
 
@@ -462,15 +451,10 @@ async fn add_classic_members(cluster: &mut Cluster, broker: NodeId, groups: &mut
     }
 }
 
-/// Decodes the assignment of a classic member. All its versions begin with the fields of version 0. A client has
-/// written it, so it may be invalid, or repeat a huge topic name for countless partitions.
+/// A client has written the assignment, so it may repeat a huge topic name for countless partitions.
 fn assigned(member: &DescribedGroupMember, known: &BTreeSet<&str>, max: usize) -> Vec<TopicPartition> {
-    let mut reader = Reader::new(member.member_assignment.clone());
-    let assignment = reader
-        .i16()
-        .and_then(|_| ConsumerProtocolAssignment::decode(&mut reader, 0));
-    let topics = assignment.iter().flat_map(|assignment| &assignment.assigned_partitions);
-    let topics = topics.filter(|topic| known.contains(topic.topic.as_str()));
+    let topics = classic_assignment(member);
+    let topics = topics.iter().filter(|topic| known.contains(topic.topic.as_str()));
     let partitions = topics.flat_map(|topic| partitions_of(&topic.topic, &topic.partitions));
     partitions.take(max).collect()
 }

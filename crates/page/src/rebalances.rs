@@ -1,6 +1,7 @@
 //! The last rebalances of a group, from its coordinator. A broker of Kafka has none.
 
 use crate::cluster::Cluster;
+use ottla_client::client::requests;
 use ottla_messages::Message;
 use ottla_messages::describe_groups_request::DescribeGroupsRequest;
 use ottla_messages::describe_groups_response::RebalanceCause;
@@ -34,9 +35,8 @@ struct Cause {
 /// The newest comes first.
 pub async fn of_group(cluster: &mut Cluster, coordinator: NodeId, id: &str, now: Timestamp) -> Vec<Rebalance> {
     let request = DescribeGroupsRequest {
-        groups: vec![id.into()],
         ottla_only_rebalances: true,
-        ..DescribeGroupsRequest::default()
+        ..requests::describe_group(id)
     };
     let last = DescribeGroupsRequest::LAST_VERSION;
     let answer = cluster.ask(coordinator, last, &request).await;

@@ -3,11 +3,10 @@
 use crate::cluster::Cluster;
 use compact_str::CompactString;
 use ottla_client::client::partitions::TopicPartition;
+use ottla_client::client::requests;
 use ottla_decisions::share::{AVAILABLE, ShareKey};
 use ottla_messages::Message;
-use ottla_messages::describe_share_group_offsets_request::{
-    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
-};
+use ottla_messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequest;
 use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
 use ottla_messages::read_share_group_state_request::{PartitionData, ReadShareGroupStateRequest, ReadStateData};
 use ottla_messages::read_share_group_state_response::StateBatch;
@@ -39,13 +38,11 @@ pub async fn partitions(
     ids: Vec<CompactString>,
 ) -> BTreeMap<CompactString, SharePartitions> {
     let mut all = BTreeMap::new();
-    let whole = |group_id| DescribeShareGroupOffsetsRequestGroup { group_id, topics: None };
+
     if ids.is_empty() {
         return all;
     }
-    let request = DescribeShareGroupOffsetsRequest {
-        groups: ids.into_iter().map(whole).collect(),
-    };
+    let request = requests::share_group_offsets(ids);
     let last = DescribeShareGroupOffsetsRequest::LAST_VERSION;
     let answer = cluster.ask(broker, last, &request).await;
     for group in answer.into_iter().flat_map(|answer| answer.groups) {

@@ -3,18 +3,16 @@
 use crate::Answer;
 use crate::cluster::{Cluster, Offsets, leaders_of, name_of};
 use compact_str::CompactString;
-use ottla_client::client::To;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{EARLIEST, EARLIEST_LOCAL, LATEST, TopicPartition};
-use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
+use ottla_client::client::requests;
+use ottla_client::client::responses::ByPartition;
 use ottla_messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use ottla_types::NodeId;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 
-/// Kafka's code for a topic in DescribeConfigs.
-pub const TOPIC_RESOURCE: i8 = 2;
 /// Kafka's codes for the source of a value: set for this topic, or Kafka's default. The others are broker settings.
 const SET_ON_TOPIC: i8 = 1;
 const DEFAULT: i8 = 5;
@@ -119,17 +117,14 @@ impl Logs {
             let traffic = dirs.ottla_traffic.as_ref();
             logs.traffic
                 .extend(traffic.map(|traffic| (broker, [traffic.bytes_in, traffic.bytes_out])));
-            for topic in dirs.results.iter().flat_map(|dir| &dir.topics) {
-                for replica in topic.partitions.iter().filter(|replica| !replica.is_future_key) {
-                    let partition = TopicPartition::new(topic.name.as_str(), replica.partition_index);
-                    if leaders.get(&partition) == Some(&broker) {
-                        if let Some(tier) = &replica.ottla_tier {
-                            logs.local_starts.insert(partition.clone(), tier.local_start_offset);
-                            logs.remote_sizes.insert(partition.clone(), tier.remote_bytes);
-                            logs.copy_lags.insert(partition.clone(), tier.copy_lag_bytes);
-                        }
-                        logs.sizes.insert(partition, replica.partition_size);
+            for (partition, replica) in dirs.results.into_iter().flat_map(ByPartition::by_partition) {
+                if !replica.is_future_key && leaders.get(&partition) == Some(&broker) {
+                    if let Some(tier) = &replica.ottla_tier {
+                        logs.local_starts.insert(partition.clone(), tier.local_start_offset);
+                        logs.remote_sizes.insert(partition.clone(), tier.remote_bytes);
+                        logs.copy_lags.insert(partition.clone(), tier.copy_lag_bytes);
                     }
+                    logs.sizes.insert(partition, replica.partition_size);
                 }
             }
         }
@@ -217,15 +212,8 @@ pub async fn describe(cluster: &mut Cluster, name: &str, with_configs: bool) -> 
 
 /// The configuration of a topic, or `None` if the viewer may not see it.
 async fn configs(cluster: &mut Cluster, name: &str) -> Result<Option<Vec<ConfigEntry>>, ClientError> {
-    let request = DescribeConfigsRequest {
-        resources: vec![DescribeConfigsResource {
-            resource_type: TOPIC_RESOURCE,
-            resource_name: name.into(),
-            configuration_keys: None,
-        }],
-        ..DescribeConfigsRequest::default()
-    };
-    let answer = cluster.client.ask("describeConfigs", To::Anyone, &request).await?;
+    let request = requests::describe_configs(requests::TOPIC, [name], &[]);
+    let answer = cluster.client.admin(&request).await?;
     let Some(result) = answer.results.iter().find(|result| result.error_code == 0) else {
         return Ok(None);
     };

@@ -2,17 +2,12 @@
 
 use crate::model::records::SchemaValue;
 use bytes::Bytes;
+use ottla_client::client::coordinators::CoordinatorKey;
+use ottla_client::client::requests;
 use ottla_client::hosting::Host;
 use ottla_messages::Request;
-use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
-use ottla_messages::describe_groups_request::DescribeGroupsRequest;
-use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
-use ottla_messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
-use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use ottla_messages::fetch_request::FetchPartition;
 use ottla_messages::metadata_response::MetadataResponse;
-use ottla_messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_messages::writer::Records;
 use ottla_types::topics::CONSUMER_OFFSETS;
 use ottla_types::{ErrorCode, LeaderEpoch, NodeId, Offset, Uuid};
@@ -22,13 +17,9 @@ use tokio::time::timeout;
 pub const TOPIC: &str = "_schemas";
 /// The group in which Confluent's servers elect their writer.
 pub const CONFLUENT_GROUP: &str = "schema-registry";
-/// Special timestamps of ListOffsets.
-pub const LATEST: i64 = -1;
-pub const EARLIEST: i64 = -2;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const FETCH_BYTES: i32 = 1 << 20;
-const TOPIC_RESOURCE: i8 = 2;
 /// The versions of the requests. Each broker from Kafka 3.1 on serves them.
 const METADATA: i16 = 12;
 const LIST_OFFSETS: i16 = 7;
@@ -120,35 +111,15 @@ impl Topic {
             ("min.insync.replicas", if replicas >= 3 { "2" } else { "1" }),
             ("unclean.leader.election.enable", "false"),
         ];
-        let config = |(name, value): (&str, &str)| CreatableTopicConfig {
-            name: name.into(),
-            value: Some(value.into()),
-        };
-        let topic = CreatableTopic {
-            name: TOPIC.into(),
-            num_partitions: 1,
-            replication_factor: replicas,
-            configs: configs.map(config).into(),
-            ..Default::default()
-        };
-        let created = self.0.create_topic(topic).await;
+        let created = self
+            .0
+            .create_topic(requests::new_topic(TOPIC, 1, replicas, configs))
+            .await;
         created.map_err(|reason| TopicError::Other(format!("it cannot be created: {reason}")))
     }
 
     pub async fn offset(&self, leader: Leader, timestamp: i64) -> Result<Offset> {
-        let partitions = vec![ListOffsetsPartition {
-            partition_index: 0,
-            current_leader_epoch: leader.epoch,
-            timestamp,
-        }];
-        let request = ListOffsetsRequest {
-            replica_id: -1,
-            topics: vec![ListOffsetsTopic {
-                name: TOPIC.into(),
-                partitions,
-            }],
-            ..Default::default()
-        };
+        let request = requests::list_offsets_of(TOPIC, [(0, leader.epoch)], timestamp);
         let found = only(only(self.ask(leader.broker, LIST_OFFSETS, &request).await?.topics)?.partitions)?;
         check(found.error_code).map(|()| found.offset)
     }
@@ -156,59 +127,29 @@ impl Topic {
     /// Committed batches from this offset on. With the epoch of the batch before it, the leader checks that it has that
     /// batch too. If not, the offset is out of range.
     pub async fn fetch(&self, leader: Leader, offset: Offset, last_epoch: Option<LeaderEpoch>) -> Result<Bytes> {
-        let partitions = vec![FetchPartition {
+        let partition = FetchPartition {
             current_leader_epoch: leader.epoch,
-            fetch_offset: offset,
             last_fetched_epoch: last_epoch.unwrap_or(-1),
-            partition_max_bytes: FETCH_BYTES,
-            ..Default::default()
-        }];
-        let request = FetchRequest {
-            topics: vec![FetchTopic {
-                topic_id: leader.topic_id,
-                partitions,
-                ..Default::default()
-            }],
-            ..Default::default()
+            ..requests::fetch_from(0, offset, FETCH_BYTES)
         };
+        let request = requests::fetch(TOPIC, leader.topic_id, partition);
         let found = only(only(self.ask(leader.broker, FETCH, &request).await?.responses)?.partitions)?;
         check(found.error_code)?;
-        match found.records {
-            _ if found.diverging_epoch.end_offset >= 0 => Err(TopicError::Kafka(ErrorCode::OffsetOutOfRange)),
-            Some(Records::Bytes(records)) => Ok(records),
-            _ => Ok(Bytes::new()),
+        if found.diverging_epoch.end_offset >= 0 {
+            return Err(TopicError::Kafka(ErrorCode::OffsetOutOfRange));
         }
+        Ok(Records::received(found.records))
     }
 
     /// Appends a batch, and waits until all in-sync replicas have it.
     pub async fn produce(&self, leader: Leader, batch: Bytes) -> Result<()> {
-        let partition_data = vec![PartitionProduceData {
-            index: 0,
-            records: Some(Records::Bytes(batch)),
-        }];
-        let request = ProduceRequest {
-            acks: -1,
-            timeout_ms: TIMEOUT.as_millis() as i32,
-            topic_data: vec![TopicProduceData {
-                name: TOPIC.into(),
-                partition_data,
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
+        let request = requests::produce(TOPIC, leader.topic_id, 0, batch, TIMEOUT.as_millis() as i32);
         let response = self.ask(leader.broker, PRODUCE, &request).await?;
         check(only(only(response.responses)?.partition_responses)?.error_code)
     }
 
     pub async fn cleanup_policy(&self) -> Result<String> {
-        let request = DescribeConfigsRequest {
-            resources: vec![DescribeConfigsResource {
-                resource_type: TOPIC_RESOURCE,
-                resource_name: TOPIC.into(),
-                configuration_keys: Some(vec!["cleanup.policy".into()]),
-            }],
-            ..Default::default()
-        };
+        let request = requests::describe_configs(requests::TOPIC, [TOPIC], &["cleanup.policy"]);
         let found = only(self.ask(self.0.id(), DESCRIBE_CONFIGS, &request).await?.results)?;
         check(found.error_code)?;
         Ok(only(found.configs)?.value.unwrap_or_default().to_string())
@@ -222,16 +163,10 @@ impl Topic {
         {
             return Ok(false);
         }
-        let request = FindCoordinatorRequest {
-            key: CONFLUENT_GROUP.into(),
-            ..Default::default()
-        };
+        let request = requests::find_coordinator(CoordinatorKey::Group(CONFLUENT_GROUP));
         let coordinator = self.ask(self.0.id(), FIND_COORDINATOR, &request).await?;
         check(coordinator.error_code)?;
-        let request = DescribeGroupsRequest {
-            groups: vec![CONFLUENT_GROUP.into()],
-            ..Default::default()
-        };
+        let request = requests::describe_group(CONFLUENT_GROUP);
         let group = only(self.ask(coordinator.node_id, DESCRIBE_GROUPS, &request).await?.groups)?;
         check(group.error_code).map(|()| !group.members.is_empty())
     }
@@ -241,15 +176,7 @@ impl Topic {
     }
 
     async fn metadata_at(&self, broker: NodeId, topic: &str) -> Result<MetadataResponse> {
-        let request = MetadataRequest {
-            topics: Some(vec![MetadataRequestTopic {
-                name: Some(topic.into()),
-                ..Default::default()
-            }]),
-            allow_auto_topic_creation: false,
-            ..Default::default()
-        };
-        self.ask(broker, METADATA, &request).await
+        self.ask(broker, METADATA, &requests::metadata([topic])).await
     }
 
     async fn ask<Q: Request>(&self, broker: NodeId, version: i16, request: &Q) -> Result<Q::Answer> {

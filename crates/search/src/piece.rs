@@ -1,15 +1,15 @@
 //! Fetches some batches of a partition, with the outcome of their transactions.
 
 use bytes::Bytes;
-use ottla_client::client::Client;
 use ottla_client::client::consumer::chunk::AbortedTransactions;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
-use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_client::client::{Client, requests};
+use ottla_messages::fetch_request::FetchRequest;
 use ottla_messages::fetch_response::AbortedTransaction;
 use ottla_messages::writer::Records;
 use ottla_records::{Batch, batches};
-use ottla_types::{ErrorCode, NodeId, Offset};
+use ottla_types::{ErrorCode, NodeId, Offset, Uuid};
 
 /// Last version of Fetch that uses topic names instead of ids.
 const WITH_NAMES: i16 = 12;
@@ -42,22 +42,12 @@ impl Piece {
         from: Offset,
         max_bytes: i32,
     ) -> Result<Piece, ClientError> {
-        let wanted = FetchPartition {
-            partition: partition.index,
-            fetch_offset: from,
-            partition_max_bytes: max_bytes,
-            ..Default::default()
-        };
+        let wanted = requests::fetch_from(partition.index, from, max_bytes);
         let mut request = FetchRequest {
             isolation_level: 1,
             max_bytes,
             min_bytes: 1,
-            topics: vec![FetchTopic {
-                topic: partition.topic.as_str().into(),
-                partitions: vec![wanted],
-                ..Default::default()
-            }],
-            ..Default::default()
+            ..requests::fetch(&partition.topic, Uuid::ZERO, wanted)
         };
         let first = Piece::ask(client, leader, &request).await?;
         if !first.records.is_empty() {
@@ -89,10 +79,7 @@ impl Piece {
             .ok_or_else(throttled)?;
         ClientError::check(data.error_code, None)?;
         Ok(Piece {
-            records: match data.records {
-                Some(Records::Bytes(records)) => records,
-                _ => Bytes::new(),
-            },
+            records: Records::received(data.records),
             aborted: data.aborted_transactions.unwrap_or_default(),
             stable_end: data.last_stable_offset,
         })

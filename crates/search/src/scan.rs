@@ -331,13 +331,7 @@ impl<'a> Search<'a> {
     /// The topic's id, and the leader of each partition.
     async fn leaders(&mut self) -> Result<(String, BTreeMap<PartitionId, NodeId>), ClientError> {
         let name = self.filter.conditions.topic.as_str();
-        let topic = self
-            .client
-            .topics("metadata", Some(&[name].into()))
-            .await?
-            .topics
-            .pop()
-            .unwrap_or_default();
+        let topic = self.client.topic("metadata", name).await?;
         let missing = (topic.error_code == ErrorCode::UnknownTopicOrPartition.code())
             .then(|| format!("There is no topic {name}."));
         ClientError::check(topic.error_code, missing.as_deref())?;

@@ -6,8 +6,8 @@ use crate::exit::ToolExit;
 use crate::usage::Number::Integer;
 use crate::usage::{SHORT_HELP, Section, Usage, command, exactly_one, option, section};
 use crate::{Bootstrap, connect, java_exceptions, print_line};
+use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::{Client, To};
 use ottla_messages::unregister_broker_request::UnregisterBrokerRequest;
 use ottla_messages::unregister_controller_request::UnregisterControllerRequest;
 use ottla_types::ErrorCode;
@@ -105,15 +105,13 @@ async fn id(client: &mut Client) -> Result<(), ClientError> {
 
 async fn unregister_broker(client: &mut Client, broker_id: i32) -> Result<(), ClientError> {
     let request = UnregisterBrokerRequest { broker_id };
-    let answer = client.ask("unregisterBroker", To::Anyone, &request).await?;
-    ClientError::check(answer.error_code, answer.error_message.as_deref())
+    client.admin_checked(&request).await.map(drop)
 }
 
 /// Removes the registration of a controller (KIP-1312). The voters of the quorum stay the same.
 pub async fn unregister_controller(client: &mut Client, controller_id: i32) -> Result<(), ClientError> {
     let request = UnregisterControllerRequest { controller_id };
-    let answer = client.ask("unregisterController", To::Anyone, &request).await?;
-    ClientError::check(answer.error_code, answer.error_message.as_deref())
+    client.admin_checked(&request).await.map(drop)
 }
 
 /// Prints the outcome of unregistering a node. If the cluster does not support the request, says so and still succeeds.

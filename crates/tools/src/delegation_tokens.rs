@@ -11,14 +11,13 @@ use crate::{admin, date, java_exceptions, print_line, print_without_newline};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
+use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::{Client, To};
 use ottla_decisions::auth::tokens::parts;
 use ottla_messages::create_delegation_token_request::{CreatableRenewers, CreateDelegationTokenRequest};
 use ottla_messages::describe_delegation_token_request::{DescribeDelegationTokenOwner, DescribeDelegationTokenRequest};
 use ottla_messages::expire_delegation_token_request::ExpireDelegationTokenRequest;
 use ottla_messages::renew_delegation_token_request::RenewDelegationTokenRequest;
-use ottla_messages::{Message, Request};
 use ottla_types::Timestamp;
 
 #[rustfmt::skip]
@@ -161,10 +160,6 @@ fn listed(principals: &[String]) -> String {
     format!("[{}]", principals.join(", "))
 }
 
-async fn ask<Q: Request>(client: &mut Client, call: &str, request: &Q) -> Result<Q::Answer, ToolExit> {
-    client.ask(call, To::Anyone, request).await.map_err(refused)
-}
-
 fn refused(failure: ClientError) -> ToolExit {
     ToolExit::failed(java_exceptions::exception(&failure))
 }
@@ -194,8 +189,7 @@ async fn create(client: &mut Client, options: &Options) -> Result<(), ToolExit> 
             .collect(),
         max_lifetime_ms,
     };
-    let made = ask(client, "createDelegationToken", &request).await?;
-    ClientError::check(made.error_code, None).map_err(refused)?;
+    let made = client.admin_checked(&request).await.map_err(refused)?;
     print_line(format_args!(
         "Created delegation token with tokenId : {}",
         made.token_id
@@ -230,8 +224,7 @@ async fn renew(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
         "Calling renew token operation with hmac :{text} , renew-time-period :{renew_period_ms}"
     ));
     let request = RenewDelegationTokenRequest { hmac, renew_period_ms };
-    let answer = ask(client, "renewDelegationToken", &request).await?;
-    ClientError::check(answer.error_code, None).map_err(refused)?;
+    let answer = client.admin_checked(&request).await.map_err(refused)?;
     let until = minute(answer.expiry_timestamp_ms);
     print_without_newline(&format!("Completed renew operation. New expiry date : {until}"));
     Ok(())
@@ -248,8 +241,7 @@ async fn expire(client: &mut Client, options: &Options) -> Result<(), ToolExit> 
         hmac,
         expiry_time_period_ms,
     };
-    let answer = ask(client, "expireDelegationToken", &request).await?;
-    ClientError::check(answer.error_code, None).map_err(refused)?;
+    let answer = client.admin_checked(&request).await.map_err(refused)?;
     let until = minute(answer.expiry_timestamp_ms);
     print_without_newline(&format!("Completed expire operation. New expiry date : {until}"));
     Ok(())
@@ -277,8 +269,7 @@ async fn describe(client: &mut Client, options: &Options) -> Result<(), ToolExit
     let request = DescribeDelegationTokenRequest {
         owners: Some(owners.collect()),
     };
-    let answer = ask(client, "describeDelegationToken", &request).await?;
-    ClientError::check(answer.error_code, None).map_err(refused)?;
+    let answer = client.admin_checked(&request).await.map_err(refused)?;
     print_without_newline(&format!("Total number of tokens : {}", answer.tokens.len()));
     let rows = answer.tokens.into_iter().map(|token| {
         let renewers = token.renewers.iter();

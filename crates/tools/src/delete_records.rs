@@ -8,10 +8,11 @@ use crate::options::Options;
 use crate::usage::{GENERAL, Usage, option, section};
 use crate::{admin, java_exceptions, java_order, print_line, text_of};
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::partitions::{Leaders, TopicPartition, by_topic};
-use ottla_client::client::{BACKOFF, Client};
+use ottla_client::client::partitions::{TopicPartition, leader_of};
+use ottla_client::client::responses::ByPartition;
+use ottla_client::client::{BACKOFF, Client, requests};
 use ottla_messages::Message;
-use ottla_messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
+use ottla_messages::delete_records_request::DeleteRecordsRequest;
 use ottla_messages::delete_records_response::DeleteRecordsResponse;
 use ottla_system::Instant;
 use ottla_text::json::Json;
@@ -145,83 +146,20 @@ async fn delete_once(client: &mut Client, wanted: &Offsets) -> Outcomes {
         }
     }
     for (leader, partitions) in by_leader {
-        let asked: Vec<TopicPartition> = partitions.iter().map(|(partition, _)| (*partition).clone()).collect();
+        let request = requests::delete_records(partitions.clone(), 30_000);
         let last = DeleteRecordsRequest::LAST_VERSION;
-        match client
-            .ask_leader(last, "deleteRecords", leader, &request(partitions))
-            .await
-        {
+        match client.ask_leader(last, "deleteRecords", leader, &request).await {
             Ok(answer) => outcomes.extend(answered(answer)),
-            Err(failure) => outcomes.extend(asked.into_iter().map(|partition| (partition, Err(failure.clone())))),
+            Err(error) => outcomes.extend(partitions.iter().map(|&(name, _)| (name.clone(), Err(error.clone())))),
         }
     }
     outcomes
 }
 
-/// The leader of a partition, from the lookup of its topic. If the lookup has failed, that is the partition's error.
-pub(super) fn leader_of(
-    partition: &TopicPartition,
-    leaders: &Result<Leaders, ClientError>,
-) -> Result<NodeId, ClientError> {
-    let code = match leaders.as_ref().map_err(ClientError::clone)?.get(partition) {
-        Some(Some(leader)) => return Ok(*leader),
-        Some(None) => ErrorCode::LeaderNotAvailable,
-        None => ErrorCode::UnknownTopicOrPartition,
-    };
-    Err(ClientError::new(code, code.text()))
-}
-
-fn request(partitions: Vec<(&TopicPartition, i64)>) -> DeleteRecordsRequest {
-    let topics = by_topic(partitions).into_iter().map(|(name, partitions)| {
-        let partitions = partitions.into_iter();
-        let partitions = partitions.map(|(partition_index, offset)| DeleteRecordsPartition {
-            partition_index,
-            offset,
-            ottla_accepted_loss: None,
-        });
-        DeleteRecordsTopic {
-            name: name.into(),
-            ottla_mirror_source: None,
-            partitions: partitions.collect(),
-        }
-    });
-    DeleteRecordsRequest {
-        topics: topics.collect(),
-        timeout_ms: 30_000,
-    }
-}
-
 fn answered(answer: DeleteRecordsResponse) -> Outcomes {
-    let topics = answer.topics.into_iter();
-    let partitions = topics.flat_map(|topic| {
-        let name = topic.name;
-        topic.partitions.into_iter().map(move |partition| {
-            let start = ClientError::check(partition.error_code, None).map(|()| partition.low_watermark);
-            (TopicPartition::new(name.as_str(), partition.partition_index), start)
-        })
+    let outcomes = answer.by_partition().map(|(partition, result)| {
+        let start = ClientError::check(result.error_code, None).map(|()| result.low_watermark);
+        (partition, start)
     });
-    partitions.collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_failed_leader_lookup_keeps_its_error() {
-        let partition = TopicPartition::new("t", 0);
-        let known = |leader| Ok(Leaders::from([(partition.clone(), leader)]));
-        let denied = ErrorCode::TopicAuthorizationFailed;
-        for (leaders, expected) in [
-            (known(Some(1)), Ok(1)),
-            (known(None), Err(ErrorCode::LeaderNotAvailable)),
-            (Ok(Leaders::new()), Err(ErrorCode::UnknownTopicOrPartition)),
-            (Err(ClientError::new(denied, "denied")), Err(denied)),
-        ] {
-            assert_eq!(
-                leader_of(&partition, &leaders).map_err(|failure| failure.code),
-                expected
-            );
-        }
-    }
+    outcomes.collect()
 }

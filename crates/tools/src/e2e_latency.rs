@@ -16,10 +16,9 @@ use ottla_client::client::failure::ClientError;
 use ottla_client::client::producer::settings::ProducerSettings;
 use ottla_client::client::producer::{Outgoing, Producer};
 use ottla_client::client::settings::ClientSettings;
-use ottla_client::client::{Client, To};
+use ottla_client::client::{Client, requests};
 use ottla_config::Properties;
 use ottla_config::value::java_double;
-use ottla_messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use ottla_records::build::RecordHeader;
 use ottla_system as system;
 use ottla_system::Instant;
@@ -226,20 +225,9 @@ async fn partitions(mut client: Client, topic: &str) -> Result<i32, ClientError>
     print_line(format_args!(
         "Topic \"{topic}\" does not exist. Will create topic with 1 partition(s) and replication factor = 1"
     ));
-    let request = CreateTopicsRequest {
-        topics: vec![CreatableTopic {
-            name: topic.into(),
-            num_partitions: 1,
-            replication_factor: 1,
-            ..CreatableTopic::default()
-        }],
-        ..CreateTopicsRequest::default()
-    };
-    let answer = client.ask("createTopics", To::Anyone, &request).await?;
-    for topic in &answer.topics {
-        let created = ClientError::check(topic.error_code, topic.error_message.as_deref());
-        created.inspect_err(|_| print_line(format_args!("Creation of topic {} failed", topic.name)))?;
-    }
+    let request = requests::create_topic(requests::new_topic(topic, 1, 1, Properties::new()), 60_000);
+    let created = ClientError::check_all(&client.admin(&request).await?);
+    created.inspect_err(|_| print_line(format_args!("Creation of topic {topic} failed")))?;
     Ok(1)
 }
 

@@ -13,11 +13,10 @@ use crate::usage::{
 use crate::{Bootstrap, connect, feature_levels, java_exceptions, print_line};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
+use ottla_client::peers::connection::versions_request;
 use ottla_decisions::metadata::feature::METADATA_VERSION;
 use ottla_format::features;
 use ottla_format::features::FEATURES;
-use ottla_messages::api_versions_request::ApiVersionsRequest;
-use ottla_messages::api_versions_response::ApiVersionsResponse;
 use ottla_messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
 use std::collections::BTreeMap;
 
@@ -123,13 +122,8 @@ async fn describe(client: &mut Client, node: Option<i32>) -> Result<(), String> 
         Some(id) if id < 0 => return Err(format!("Invalid node id {id}: must be non-negative.")),
         Some(id) => To::Node(id),
     };
-    let request = ApiVersionsRequest {
-        client_software_name: env!("CARGO_PKG_NAME").into(),
-        client_software_version: env!("CARGO_PKG_VERSION").into(),
-        ..ApiVersionsRequest::default()
-    };
-    let response = client.ask("describeFeatures", to, &request).await;
-    let response: ApiVersionsResponse = response.map_err(|failure| java_exceptions::exception(&failure))?;
+    let response = client.ask("describeFeatures", to, &versions_request()).await;
+    let response = response.map_err(|failure| java_exceptions::exception(&failure))?;
     let finalized: BTreeMap<&str, i16> = response
         .finalized_features
         .iter()
@@ -239,7 +233,7 @@ async fn update(client: &mut Client, arguments: &Arguments, levels: &Levels, kin
         validate_only: dry,
         ..UpdateFeaturesRequest::default()
     };
-    let answer = client.ask("updateFeatures", To::Anyone, &request).await;
+    let answer = client.admin(&request).await;
     // The cluster changes all features or none. Only older brokers return a result for each feature.
     let outcome = |name: &str| {
         let answer = answer.as_ref().map_err(ClientError::clone)?;

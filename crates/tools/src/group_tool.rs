@@ -7,8 +7,10 @@ use crate::table::widest;
 use crate::usage::{BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, OptionDeclaration, Section, VERSION, option, section};
 use crate::{admin, java_exceptions, java_order, missing_config, print_error, print_line};
 use ottla_client::client::Client;
+use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::ClientError;
 use ottla_messages::list_groups_response::ListedGroup;
+use ottla_types::NodeId;
 use std::time::Duration;
 
 // These options are also those of `kafka-consumer-groups`.
@@ -43,15 +45,7 @@ pub struct GroupTool {
 
 impl GroupTool {
     pub fn connect(&self, options: &Options) -> Result<Client, ToolExit> {
-        if let Some(file) = missing_config(options)? {
-            return Err((self.failed)(format!("java.nio.file.NoSuchFileException: {file}")));
-        }
-        let mut client = admin(options).map_err(|ended| {
-            let text = ended.into_text();
-            let (text, reason) = text.split_once('\n').unwrap_or((&text, ""));
-            print_error(reason);
-            (self.failed)(text.to_owned())
-        })?;
+        let mut client = connect(options, self.failed)?;
         let timeout = options.parsed("timeout");
         let timeout = timeout.map_err(|ended| options.usage(ended.into_text()))?;
         client.set_timeout(Duration::from_millis(timeout.unwrap_or(30_000)));
@@ -127,6 +121,28 @@ impl GroupTool {
         java_order::sort(&mut groups, java_order::DEFAULT_CAPACITY, |id| id);
         Ok(groups)
     }
+}
+
+/// `failed` ends the tool with a reason.
+pub fn connect(options: &Options, failed: fn(String) -> ToolExit) -> Result<Client, ToolExit> {
+    if let Some(file) = missing_config(options)? {
+        return Err(failed(format!("java.nio.file.NoSuchFileException: {file}")));
+    }
+    admin(options).map_err(|ended| {
+        let text = ended.into_text();
+        let (text, reason) = text.split_once('\n').unwrap_or((&text, ""));
+        print_error(reason);
+        failed(text.to_owned())
+    })
+}
+
+/// The id of a group's coordinator, and its host and port. `call` names the call for error messages.
+pub async fn coordinator(client: &mut Client, call: &str, group: &str) -> Result<(NodeId, String), ClientError> {
+    let node = client.coordinator(call, CoordinatorKey::Group(group)).await?;
+    let brokers = client.brokers("listNodes").await?;
+    let address = brokers.iter().find(|(broker, _)| *broker == node);
+    let address = address.map(|(_, address)| format!("{}:{}", address.host, address.port));
+    Ok((node, address.unwrap_or_default()))
 }
 
 /// Formats ids like `'a', 'b'`.

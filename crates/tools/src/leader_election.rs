@@ -8,10 +8,11 @@ use crate::options::Options;
 use crate::properties::in_file;
 use crate::usage::{GENERAL, Usage, exactly_one, option, section};
 use crate::{Bootstrap, connect, java_exceptions, java_order, print_line, text_of};
-use ottla_client::client::To;
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::partitions::{TopicPartition, by_topic};
-use ottla_messages::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
+use ottla_client::client::partitions::TopicPartition;
+use ottla_client::client::requests;
+use ottla_client::client::responses::ByPartition;
+use ottla_messages::elect_leaders_request::ElectLeadersRequest;
 use ottla_messages::elect_leaders_response::ElectLeadersResponse;
 use ottla_text::json::{Json, JsonError};
 use ottla_types::ErrorCode;
@@ -102,10 +103,7 @@ Value [{kind}] is not one of [[{}]]",
     if !given.contains_key("default.api.timeout.ms") {
         client.set_timeout(TIMEOUT);
     }
-    let answer = client
-        .ask("electLeaders", To::Anyone, &request(number as i8, partitions))
-        .await;
-    let answer: Result<ElectLeadersResponse, ClientError> = answer;
+    let answer = client.admin(&request(number as i8, partitions)).await;
     let answer = answer.and_then(|answer| ClientError::check(answer.error_code, None).map(|()| answer));
     print_results(TYPES[number], outcomes(answer.map_err(refused)?))
 }
@@ -184,29 +182,17 @@ fn partition(entry: &Json) -> Result<TopicPartition, JsonError> {
 
 /// Builds the request. Without partitions, it covers all that need a new leader.
 fn request(election_type: i8, partitions: Option<BTreeSet<TopicPartition>>) -> ElectLeadersRequest {
-    let gathered = |partitions: BTreeSet<TopicPartition>| {
-        let topics = by_topic(partitions.iter().map(|partition| (partition, ())));
-        let topics = topics.into_iter().map(|(topic, partitions)| TopicPartitions {
-            topic: topic.into(),
-            partitions: partitions.into_iter().map(|(index, ())| index).collect(),
-        });
-        topics.collect()
-    };
     ElectLeadersRequest {
         election_type,
-        topic_partitions: partitions.map(gathered),
+        topic_partitions: partitions.and_then(|partitions| requests::elect_leaders(&partitions).topic_partitions),
         timeout_ms: 30_000,
     }
 }
 
 fn outcomes(answer: ElectLeadersResponse) -> Outcomes {
-    let topics = answer.replica_election_results.into_iter();
-    let partitions = topics.flat_map(|topic| {
-        let name = topic.topic;
-        topic.partition_result.into_iter().map(move |partition| {
-            let outcome = ClientError::check(partition.error_code, partition.error_message.as_deref());
-            (TopicPartition::new(name.as_str(), partition.partition_id), outcome)
-        })
+    let partitions = answer.by_partition().map(|(partition, result)| {
+        let outcome = ClientError::check(result.error_code, result.error_message.as_deref());
+        (partition, outcome)
     });
     let mut outcomes: Outcomes = partitions.collect();
     java_order::sort_partitions(&mut outcomes, |(partition, _)| partition);

@@ -9,9 +9,9 @@ use crate::usage::{GENERAL, Usage, option, section};
 use crate::{admin, java_exceptions, java_order, print_line};
 use ottla_client::client::To;
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::partitions::TopicPartition;
+use ottla_client::client::responses::ByPartition;
 use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
-use ottla_messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult};
+use ottla_messages::describe_log_dirs_response::DescribeLogDirsResult;
 use ottla_text::json::Json;
 use ottla_types::NodeId;
 use std::collections::BTreeSet;
@@ -104,16 +104,9 @@ fn dirs(mut dirs: Vec<DescribeLogDirsResult>, topics: &BTreeSet<&str>) -> Json {
     let dirs = dirs.into_iter().map(|dir| {
         let error = ClientError::check(dir.error_code, None).err();
         let error = error.map_or(Json::Null, |failure| Json::text(java_exceptions::class(failure.code)));
-        let wanted = dir
-            .topics
-            .into_iter()
-            .filter(|topic| topics.is_empty() || topics.contains(topic.name.as_str()));
-        let replicas = wanted.flat_map(|topic| {
-            let name = topic.name;
-            let partitions = topic.partitions.into_iter();
-            partitions.map(move |replica| (TopicPartition::new(name.as_str(), replica.partition_index), replica))
-        });
-        let mut replicas: Vec<(TopicPartition, DescribeLogDirsPartition)> = replicas.collect();
+        let path = Json::text(dir.log_dir.clone());
+        let mut replicas = Vec::from_iter(dir.by_partition());
+        replicas.retain(|(partition, _)| topics.is_empty() || topics.contains(partition.topic.as_str()));
         java_order::sort_partitions(&mut replicas, |(partition, _)| partition);
         let replicas = replicas.into_iter().map(|(partition, replica)| {
             Json::Object(vec![
@@ -126,7 +119,7 @@ fn dirs(mut dirs: Vec<DescribeLogDirsResult>, topics: &BTreeSet<&str>) -> Json {
         Json::Object(vec![
             ("partitions".to_owned(), Json::List(replicas.collect())),
             ("error".to_owned(), error),
-            ("logDir".to_owned(), Json::text(dir.log_dir)),
+            ("logDir".to_owned(), path),
         ])
     });
     Json::List(dirs.collect())

@@ -137,13 +137,12 @@ pub async fn quorum(client: &mut Client) -> Result<(DescribeQuorumResponse, Part
         }],
     };
     let mut answer = client.ask("describeMetadataQuorum", To::Anyone, &request).await?;
-    ClientError::check(answer.error_code, answer.error_message.as_deref())?;
+    ClientError::check_all(&answer)?;
     let partition = answer
         .topics
         .pop()
         .and_then(|mut topic| topic.partitions.pop())
         .unwrap_or_default();
-    ClientError::check(partition.error_code, partition.error_message.as_deref())?;
     Ok((answer, partition))
 }
 
@@ -301,9 +300,7 @@ async fn add(client: &mut Client, config: &Properties, dry: bool) -> Result<(), 
         ack_when_committed: true,
     };
     if !dry {
-        let answer = client.ask("addRaftVoter", To::Anyone, &request).await;
-        let answer = answer.map_err(exception_of)?;
-        ClientError::check(answer.error_code, answer.error_message.as_deref()).map_err(exception_of)?;
+        client.admin_checked(&request).await.map_err(exception_of)?;
     }
     let endpoints = controller
         .listeners
@@ -475,6 +472,5 @@ async fn remove_and_unregister(client: &mut Client, request: &RemoveRaftVoterReq
 }
 
 async fn remove_voter(client: &mut Client, request: &RemoveRaftVoterRequest) -> Result<(), ClientError> {
-    let answer = client.ask("removeRaftVoter", To::Anyone, request).await?;
-    ClientError::check(answer.error_code, answer.error_message.as_deref())
+    client.admin_checked(request).await.map(drop)
 }

@@ -2,7 +2,6 @@
 //!
 //! It sends tagged fields in a DeleteRecords request for offset 0. Kafka skips the fields and deletes nothing.
 
-use crate::delete_records::leader_of;
 use crate::exit::ToolExit;
 use crate::own_options::{connection, flag, option};
 use crate::usage::{Example, examples};
@@ -10,14 +9,11 @@ use crate::{Bootstrap, connect, print_line, run_to_end, shell_word};
 use clap::{ArgMatches, Command, value_parser};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
-use ottla_client::client::{BACKOFF, Client};
-use ottla_messages::delete_records_request::{
-    AcceptedLoss, AcceptedRange, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
-};
+use ottla_client::client::{BACKOFF, Client, requests};
+use ottla_messages::delete_records_request::{AcceptedLoss, AcceptedRange};
 use ottla_messages::delete_records_response::{LossAtStake, LostRange};
 use ottla_system::Instant;
 use ottla_types::{Backoff, ErrorCode, Offset};
-use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io;
 use std::process::ExitCode;
@@ -240,20 +236,9 @@ async fn ask_once(
     partition: &TopicPartition,
     accepted: &AcceptedLoss,
 ) -> Result<LossAtStake, ClientError> {
-    let leaders = client.leaders(&BTreeSet::from([partition.topic.as_str()])).await;
-    let leader = leader_of(partition, &leaders)?;
-    let request = DeleteRecordsRequest {
-        topics: vec![DeleteRecordsTopic {
-            name: partition.topic.as_str().into(),
-            ottla_mirror_source: None,
-            partitions: vec![DeleteRecordsPartition {
-                partition_index: partition.index,
-                offset: 0,
-                ottla_accepted_loss: Some(Box::new(accepted.clone())),
-            }],
-        }],
-        timeout_ms: 5_000,
-    };
+    let leader = client.leader(partition).await?;
+    let mut request = requests::delete_records([(partition, 0)], 5_000);
+    request.topics[0].partitions[0].ottla_accepted_loss = Some(Box::new(accepted.clone()));
     let answer = client.ask_leader(VERSION, "deleteRecords", leader, &request).await?;
     let mut results = answer.topics.into_iter().flat_map(|topic| topic.partitions);
     let result = results.next().unwrap_or_default();

@@ -2,8 +2,8 @@
 //!
 //! Used by `kafka-configs` and by the admin API that stands in for Redpanda's. The requests are those of KIP-554.
 
+use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::{Client, To};
 use ottla_decisions::auth::scram::Mechanism;
 use ottla_messages::alter_user_scram_credentials_request::{
     AlterUserScramCredentialsRequest, ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -27,18 +27,14 @@ pub async fn describe(
     let request = DescribeUserScramCredentialsRequest {
         users: Some(users.collect()),
     };
-    let answer = client.ask("describeUserScramCredentials", To::Anyone, &request).await?;
+    let answer = client.admin(&request).await?;
     ClientError::check(answer.error_code, answer.error_message.as_deref())?;
     Ok(answer.results)
 }
 
 /// Sends the changes, and returns the first error of any user.
 pub async fn alter(client: &mut Client, request: &AlterUserScramCredentialsRequest) -> Result<(), ClientError> {
-    let answer = client.ask("alterUserScramCredentials", To::Anyone, request).await?;
-    for result in answer.results {
-        ClientError::check(result.error_code, result.error_message.as_deref())?;
-    }
-    Ok(())
+    client.admin_checked(request).await.map(drop)
 }
 
 /// Builds new credentials. They contain a salted hash of the password, not the password itself. Fails only if the

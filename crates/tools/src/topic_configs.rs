@@ -1,8 +1,7 @@
 //! Reads the configs of topics.
 
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::{Client, To};
-use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
+use ottla_client::client::{Client, requests};
 use ottla_messages::describe_configs_response::DescribeConfigsResult;
 
 /// Names of the config sources. The index is the source's code in the protocol.
@@ -18,8 +17,6 @@ const SOURCES: [&str; 9] = [
     "DYNAMIC_GROUP_CONFIG",
 ];
 
-/// Code of the resource type "topic".
-const TOPIC: i8 = 2;
 /// A broker limits the size of its response.
 pub const TOPICS_PER_REQUEST: usize = 1_000;
 
@@ -39,16 +36,9 @@ pub async fn configs(client: &mut Client, topics: &[&str]) -> Result<Vec<Describ
 }
 
 async fn configs_at_once(client: &mut Client, topics: &[&str]) -> Result<Vec<DescribeConfigsResult>, ClientError> {
-    let resources = topics.iter().map(|topic| DescribeConfigsResource {
-        resource_type: TOPIC,
-        resource_name: (*topic).into(),
-        configuration_keys: None,
-    });
-    let request = DescribeConfigsRequest {
-        resources: resources.collect(),
-        ..DescribeConfigsRequest::default()
-    };
-    let mut answer = client.ask("describeConfigs", To::Anyone, &request).await?;
+    let mut answer = client
+        .admin(&requests::describe_configs(requests::TOPIC, topics, &[]))
+        .await?;
     let mut configs = Vec::with_capacity(topics.len());
     for topic in topics {
         let found = answer.results.iter().position(|result| result.resource_name == *topic);

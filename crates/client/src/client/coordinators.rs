@@ -1,11 +1,10 @@
 //! Finds the coordinators of groups and transactional ids, and lists all groups.
 
 use crate::client::failure::ClientError;
-use crate::client::{BACKOFF, Client, To};
-use ottla_messages::Request;
-use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
+use crate::client::{BACKOFF, Client, To, requests};
 use ottla_messages::list_groups_request::ListGroupsRequest;
 use ottla_messages::list_groups_response::ListedGroup;
+use ottla_messages::{Message, Request};
 use ottla_system::Instant;
 use ottla_types::{ErrorCode, NodeId};
 use std::collections::BTreeMap;
@@ -19,9 +18,21 @@ pub enum CoordinatorKey<'a> {
 }
 
 impl Client {
-    /// Sends a request to the coordinator, and retries while the coordinator moves or loads. `error` finds the error
-    /// code in an answer. `last` is the highest version to use.
+    /// Sends a request to the coordinator, and retries while the coordinator moves or loads.
     pub async fn ask_coordinator<Q: Request>(
+        &mut self,
+        call: &str,
+        of: CoordinatorKey<'_>,
+        request: &Q,
+    ) -> Result<Q::Answer, ClientError> {
+        let error = |answer: &Q::Answer| answer.first_error().unwrap_or(0);
+        self.ask_coordinator_up_to(Q::LAST_VERSION, call, of, request, error)
+            .await
+    }
+
+    /// Like `ask_coordinator`, but uses no version above `last`. Only the code that `error` finds in an answer can
+    /// cause a retry.
+    pub async fn ask_coordinator_up_to<Q: Request>(
         &mut self,
         last: i16,
         call: &str,
@@ -62,17 +73,7 @@ impl Client {
 
     /// Like `coordinator`, but makes only one attempt.
     pub async fn find_coordinator(&mut self, call: &str, of: CoordinatorKey<'_>) -> Result<NodeId, ClientError> {
-        let (key, key_type) = match of {
-            CoordinatorKey::Group(id) => (id, 0),
-            CoordinatorKey::Transactions(id) => (id, 1),
-        };
-        // From version 4 on, the key is in a list (KIP-699). Both forms are filled in, so that any version works.
-        let request = FindCoordinatorRequest {
-            key: key.into(),
-            key_type,
-            coordinator_keys: vec![key.into()],
-        };
-        let found = self.ask(call, To::Anyone, &request).await?;
+        let found = self.ask(call, To::Anyone, &requests::find_coordinator(of)).await?;
         // Older brokers return the result for a single key outside of the list.
         let (code, message, node) = match found.coordinators.first() {
             Some(one) => (one.error_code, &one.error_message, one.node_id),

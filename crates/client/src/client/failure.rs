@@ -31,7 +31,7 @@ impl ClientError {
 
     /// The connection was lost.
     pub fn lost() -> ClientError {
-        ClientError::new(ErrorCode::NetworkException, ErrorCode::NetworkException.text())
+        ErrorCode::NetworkException.into()
     }
 
     /// An error for which the protocol has no error code.
@@ -44,11 +44,9 @@ impl ClientError {
 
     /// The other side does not support the request, or has no version in common with this client.
     pub fn unsupported<Q: Message>() -> ClientError {
-        let name = std::any::type_name::<Q>().rsplit("::").next().unwrap_or_default();
-        let name = name.strip_suffix("Request").unwrap_or(name);
         ClientError {
             code: ErrorCode::UnsupportedVersion,
-            message: format!("The node does not support {}", constant(name)),
+            message: format!("The node does not support {}", constant(api_name::<Q>())),
         }
     }
 
@@ -76,6 +74,13 @@ impl ClientError {
         self.code.is_retriable_except(&exceptions)
     }
 
+    /// Fails with the first error in a response, at any depth.
+    pub fn check_all(response: &impl Message) -> Result<(), ClientError> {
+        response
+            .first_refusal()
+            .map_or(Ok(()), |(code, message)| ClientError::check(code, message))
+    }
+
     /// Turns an error code into a failure, with Kafka's usual message if the answer has none.
     pub fn check(code: i16, message: Option<&str>) -> Result<(), ClientError> {
         let code = ErrorCode::from_code(code);
@@ -86,5 +91,46 @@ impl ClientError {
                 message: message.unwrap_or(code.text()).to_owned(),
             }),
         }
+    }
+}
+
+impl From<ErrorCode> for ClientError {
+    /// With Kafka's usual message.
+    fn from(code: ErrorCode) -> ClientError {
+        ClientError::new(code, code.text())
+    }
+}
+
+/// The name of a request's API, such as `CreateTopics`.
+pub(super) fn api_name<Q: Message>() -> &'static str {
+    let name = std::any::type_name::<Q>().rsplit("::").next().unwrap_or_default();
+    name.strip_suffix("Request").unwrap_or(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_messages::create_topics_response::{CreatableTopicResult, CreateTopicsResponse};
+
+    #[test]
+    fn a_response_fails_with_its_first_error_and_the_message_beside_it() {
+        let check = |results: &[(i16, Option<&str>)]| {
+            let topics = results.iter().map(|&(error_code, message)| CreatableTopicResult {
+                error_code,
+                error_message: message.map(Into::into),
+                ..Default::default()
+            });
+            ClientError::check_all(&CreateTopicsResponse {
+                topics: topics.collect(),
+                ..Default::default()
+            })
+        };
+        let exists = ErrorCode::TopicAlreadyExists;
+        assert_eq!(check(&[(0, Some("fine"))]), Ok(()));
+        assert_eq!(
+            check(&[(0, Some("fine")), (36, Some("taken")), (37, None)]),
+            Err(ClientError::new(exists, "taken"))
+        );
+        assert_eq!(check(&[(36, None), (37, Some("later"))]), Err(exists.into()));
     }
 }

@@ -1,7 +1,8 @@
 //! A Kafka client for the command-line tools. It finds the brokers, and uses request versions that both sides support.
 //!
-//! Begin with `Client::ask`, which sends any request and retries it. `coordinators`, `partitions` and `offsets` add
-//! calls that several tools need. `producer` and `consumer` are built on top of `Client`.
+//! Begin with `Client::ask`, which sends any request and retries it. `requests` builds the usual requests, and
+//! `responses` reads them. `coordinators`, `partitions` and `offsets` add calls that several tools need. `producer` and
+//! `consumer` are built on top of `Client`.
 
 pub mod consumer;
 pub mod coordinators;
@@ -12,20 +13,22 @@ pub mod offsets;
 pub mod partitions;
 pub mod producer;
 mod properties;
+pub mod requests;
+pub mod responses;
 pub mod settings;
 
 use crate::client::diagnostics::Step;
-use crate::client::failure::ClientError;
+use crate::client::failure::{ClientError, api_name};
 use crate::client::link::Link;
 use crate::client::settings::ClientSettings;
+use crate::peers::connection::versions_request;
 use compact_str::CompactString;
 use ottla_config::voters::Address;
 use ottla_messages::Request;
-use ottla_messages::api_versions_request::ApiVersionsRequest;
 use ottla_messages::api_versions_response::ApiVersion;
 use ottla_messages::describe_cluster_request::DescribeClusterRequest;
 use ottla_messages::describe_cluster_response::DescribeClusterResponse;
-use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use ottla_messages::metadata_request::MetadataRequest;
 use ottla_messages::metadata_response::MetadataResponse;
 use ottla_system::Instant;
 use ottla_types::protocol::any_request::{AnyAnswer, AnyRequest};
@@ -130,6 +133,18 @@ impl Client {
         self.ask_up_to(Q::LAST_VERSION, call, to, request).await
     }
 
+    /// Sends an admin request to any broker. Error messages name the call after the request, as in `createTopics`.
+    pub async fn admin<Q: Request>(&mut self, request: &Q) -> Result<Q::Answer, ClientError> {
+        let (initial, rest) = api_name::<Q>().split_at(1);
+        self.ask(&(initial.to_lowercase() + rest), To::Anyone, request).await
+    }
+
+    /// Like `admin`, but fails if the response has an error, even for only one topic or user.
+    pub async fn admin_checked<Q: Request>(&mut self, request: &Q) -> Result<Q::Answer, ClientError> {
+        let answer = self.admin(request).await?;
+        ClientError::check_all(&answer).map(|()| answer)
+    }
+
     /// Like `ask`, but uses no version above `last`.
     pub async fn ask_up_to<Q: Request>(
         &mut self,
@@ -207,15 +222,11 @@ impl Client {
         topics: Option<Vec<CompactString>>,
         create: bool,
     ) -> Result<MetadataResponse, ClientError> {
-        let named = |name| MetadataRequestTopic {
-            name: Some(name),
-            ..MetadataRequestTopic::default()
-        };
-        let request = MetadataRequest {
-            topics: topics.map(|topics| topics.into_iter().map(named).collect()),
-            allow_auto_topic_creation: create,
-            ..MetadataRequest::default()
-        };
+        let mut request = requests::metadata(topics.iter().flatten().cloned());
+        request.allow_auto_topic_creation = create;
+        if topics.is_none() {
+            request.topics = None;
+        }
         let response = self.ask(call, To::Anyone, &request).await?;
         self.store_addresses(&response);
         Ok(response)
@@ -277,12 +288,7 @@ impl Client {
 
     /// Returns the requests that a broker supports, with their versions.
     pub async fn served(&mut self, broker: NodeId) -> Result<Vec<ApiVersion>, ClientError> {
-        let request = ApiVersionsRequest {
-            client_software_name: env!("CARGO_PKG_NAME").into(),
-            client_software_version: env!("CARGO_PKG_VERSION").into(),
-            ..ApiVersionsRequest::default()
-        };
-        let served = self.ask("apiVersions", To::Node(broker), &request).await?;
+        let served = self.ask("apiVersions", To::Node(broker), &versions_request()).await?;
         ClientError::check(served.error_code, None)?;
         Ok(served.api_keys)
     }

@@ -1,14 +1,15 @@
 //! Committed offsets of a group.
 
-use crate::client::Client;
 use crate::client::coordinators::CoordinatorKey;
 use crate::client::failure::ClientError;
 use crate::client::partitions::{TopicPartition, by_topic};
+use crate::client::responses::ByPartition;
+use crate::client::{Client, requests};
 use ottla_messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use ottla_messages::offset_commit_response::OffsetCommitResponse;
-use ottla_messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
+use ottla_messages::offset_fetch_request::OffsetFetchRequest;
 use ottla_messages::offset_fetch_response::OffsetFetchResponse;
 use std::collections::BTreeMap;
 
@@ -58,12 +59,8 @@ async fn fetch(
     let request = OffsetFetchRequest {
         group_id: group.into(),
         topics: None,
-        groups: vec![OffsetFetchRequestGroup {
-            group_id: group.into(),
-            topics: None,
-            ..OffsetFetchRequestGroup::default()
-        }],
         require_stable,
+        ..requests::group_offsets([group])
     };
     let code = |answer: &OffsetFetchResponse| {
         answer
@@ -72,7 +69,9 @@ async fn fetch(
             .map_or(answer.error_code, |group| group.error_code)
     };
     let of = CoordinatorKey::Group(group);
-    let answer = client.ask_coordinator(NAMED, "offsetFetch", of, &request, code).await?;
+    let answer = client
+        .ask_coordinator_up_to(NAMED, "offsetFetch", of, &request, code)
+        .await?;
     ClientError::check(code(&answer), None)?;
     let mut all = BTreeMap::new();
     // The two forms have different types with the same fields.
@@ -144,19 +143,12 @@ pub async fn commit_with_metadata(
     };
     let of = CoordinatorKey::Group(group);
     let answer = client
-        .ask_coordinator(NAMED, "offsetCommit", of, &request, code)
+        .ask_coordinator_up_to(NAMED, "offsetCommit", of, &request, code)
         .await?;
-    let partitions = answer.topics.iter().flat_map(|topic| {
-        let partitions = topic.partitions.iter();
-        partitions.map(|partition| {
-            (
-                TopicPartition::new(topic.name.as_str(), partition.partition_index),
-                partition.error_code,
-            )
-        })
-    });
-    let refused: Vec<(TopicPartition, i16)> = partitions.filter(|(_, code)| *code != 0).collect();
-    check_altered(&refused)
+    let codes = answer
+        .by_partition()
+        .map(|(partition, result)| (partition, result.error_code));
+    check_altered(&Vec::from_iter(codes.filter(|(_, code)| *code != 0)))
 }
 
 /// Fails with the error of the first partition whose offset was refused, and names them all.

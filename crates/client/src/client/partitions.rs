@@ -1,10 +1,14 @@
 //! Topics and partitions: their leaders, and the first and last offsets of their logs.
 
 use crate::client::failure::ClientError;
-use crate::client::{BACKOFF, Client};
+use crate::client::responses::ByPartition;
+use crate::client::{BACKOFF, Client, requests};
+use compact_str::CompactString;
 use ottla_messages::Message;
-use ottla_messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
-use ottla_messages::metadata_response::MetadataResponse;
+use ottla_messages::create_topics_request::CreatableTopic;
+use ottla_messages::create_topics_response::CreatableTopicResult;
+use ottla_messages::list_offsets_request::ListOffsetsRequest;
+use ottla_messages::metadata_response::{MetadataResponse, MetadataResponseTopic};
 use ottla_system::Instant;
 use ottla_types::{ErrorCode, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,6 +57,32 @@ pub fn by_topic<'a, T>(
     topics
 }
 
+/// Like `by_topic`, for partitions without values.
+pub fn indexes_by_topic<'a>(
+    partitions: impl IntoIterator<Item = &'a TopicPartition>,
+) -> impl Iterator<Item = (CompactString, Vec<i32>)> {
+    let topics = by_topic(partitions.into_iter().map(|partition| (partition, ()))).into_iter();
+    topics.map(|(name, partitions)| (name.into(), partitions.into_iter().map(|(index, ())| index).collect()))
+}
+
+/// The partitions of these topics, with their leaders.
+pub fn leaders_in(topics: &[MetadataResponseTopic]) -> impl Iterator<Item = (TopicPartition, Option<NodeId>)> {
+    topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|partition| {
+            let name = TopicPartition::new(topic.name.as_deref().unwrap_or_default(), partition.partition_index);
+            (name, Some(partition.leader_id).filter(|leader| *leader >= 0))
+        })
+    })
+}
+
+/// The leader of a partition, from the lookup of its topic. If the lookup has failed, that is the partition's error.
+pub fn leader_of(partition: &TopicPartition, leaders: &Result<Leaders, ClientError>) -> Result<NodeId, ClientError> {
+    let known = leaders.as_ref().map_err(ClientError::clone)?.get(partition);
+    Ok(known
+        .ok_or(ErrorCode::UnknownTopicOrPartition)?
+        .ok_or(ErrorCode::LeaderNotAvailable)?)
+}
+
 impl Client {
     /// Returns the metadata of these topics, or of all topics. Each topic has its own error code.
     pub async fn topics(
@@ -64,21 +94,32 @@ impl Client {
         self.metadata(call, names, false).await
     }
 
+    /// Returns the metadata of one topic, with its error code.
+    pub async fn topic(&mut self, call: &str, name: &str) -> Result<MetadataResponseTopic, ClientError> {
+        let mut known = self.metadata(call, Some(vec![name.into()]), false).await?;
+        Ok(known.topics.pop().unwrap_or_default())
+    }
+
+    pub async fn create_topic(&mut self, topic: CreatableTopic) -> Result<CreatableTopicResult, ClientError> {
+        let mut answer = self.admin_checked(&requests::create_topic(topic, 60_000)).await?;
+        answer.topics.pop().ok_or_else(ClientError::lost)
+    }
+
     /// Returns all partitions of these topics with their leaders. Fails if one of the topics does not exist.
     pub async fn leaders(&mut self, topics: &BTreeSet<&str>) -> Result<Leaders, ClientError> {
-        let mut leaders = Leaders::new();
         if topics.is_empty() {
-            return Ok(leaders);
+            return Ok(Leaders::new());
         }
-        for topic in self.topics("describeTopics", Some(topics)).await?.topics {
-            ClientError::check(topic.error_code, None)?;
-            let name = topic.name.unwrap_or_default();
-            for partition in topic.partitions {
-                let leader = Some(partition.leader_id).filter(|leader| *leader >= 0);
-                leaders.insert(TopicPartition::new(name.as_str(), partition.partition_index), leader);
-            }
-        }
-        Ok(leaders)
+        let topics = self.topics("describeTopics", Some(topics)).await?.topics;
+        topics
+            .iter()
+            .try_for_each(|topic| ClientError::check(topic.error_code, None))?;
+        Ok(leaders_in(&topics).collect())
+    }
+
+    /// Looks up the leader of a partition. Fails if the partition does not exist or has no leader.
+    pub async fn leader(&mut self, partition: &TopicPartition) -> Result<NodeId, ClientError> {
+        leader_of(partition, &self.leaders(&[partition.topic.as_str()].into()).await)
     }
 
     /// Asks the leader of each partition for an offset. The value is a timestamp or one of the special values, such
@@ -125,14 +166,8 @@ impl Client {
         found: &mut BTreeMap<TopicPartition, Result<i64, ClientError>>,
     ) -> Result<(), ClientError> {
         let topics = wanted.keys().map(|partition| partition.topic.as_str()).collect();
-        let mut leaders = Leaders::new();
-        for topic in self.topics("listOffsets(api=METADATA)", Some(&topics)).await?.topics {
-            let name = topic.name.unwrap_or_default();
-            leaders.extend(topic.partitions.iter().map(|partition| {
-                let leader = Some(partition.leader_id).filter(|leader| *leader >= 0);
-                (TopicPartition::new(name.as_str(), partition.partition_index), leader)
-            }));
-        }
+        let topics = self.topics("listOffsets(api=METADATA)", Some(&topics)).await?.topics;
+        let leaders = Leaders::from_iter(leaders_in(&topics));
         let mut by_leader: BTreeMap<NodeId, Vec<(&TopicPartition, i64)>> = BTreeMap::new();
         for (partition, time) in wanted {
             match leaders.get(*partition) {
@@ -141,8 +176,8 @@ impl Client {
                     let text = format!(
                         "Failed to fetch metadata for partition {partition} because metadata for topic `{topic}` could not be found"
                     );
-                    let unknown = ClientError::check(ErrorCode::UnknownTopicOrPartition.code(), Some(&text));
-                    found.insert((*partition).clone(), unknown.map(|()| -1));
+                    let unknown = ClientError::new(ErrorCode::UnknownTopicOrPartition, text);
+                    found.insert((*partition).clone(), Err(unknown));
                 }
                 Some(None) => {}
                 Some(Some(leader)) => by_leader.entry(*leader).or_default().push((partition, *time)),
@@ -151,27 +186,24 @@ impl Client {
         for (leader, partitions) in by_leader {
             let request = ListOffsetsRequest {
                 isolation_level: read_committed.into(),
-                ..list_offsets(partitions)
+                ..requests::list_offsets(partitions)
             };
             let answer = self.ask_leader(ListOffsetsRequest::LAST_VERSION, "listOffsets", leader, &request);
             let answer = match answer.await {
                 Err(failure) if failure.code == ErrorCode::NetworkException => continue,
                 answer => answer?,
             };
-            for topic in answer.topics {
-                for partition in topic.partitions {
-                    let passing = [
-                        ErrorCode::NotLeaderOrFollower,
-                        ErrorCode::LeaderNotAvailable,
-                        ErrorCode::OffsetNotAvailable,
-                    ];
-                    if !passing.contains(&ErrorCode::from_code(partition.error_code)) {
-                        let offset = ClientError::check(partition.error_code, None).map(|()| partition.offset);
-                        found.insert(
-                            TopicPartition::new(topic.name.as_str(), partition.partition_index),
-                            offset,
-                        );
-                    }
+            for (partition, result) in answer.by_partition() {
+                let passing = [
+                    ErrorCode::NotLeaderOrFollower,
+                    ErrorCode::LeaderNotAvailable,
+                    ErrorCode::OffsetNotAvailable,
+                ];
+                if !passing.contains(&ErrorCode::from_code(result.error_code)) {
+                    found.insert(
+                        partition,
+                        ClientError::check(result.error_code, None).map(|()| result.offset),
+                    );
                 }
             }
         }
@@ -179,25 +211,25 @@ impl Client {
     }
 }
 
-/// A request for the offset at a timestamp in each of these partitions.
-pub fn list_offsets(partitions: Vec<(&TopicPartition, i64)>) -> ListOffsetsRequest {
-    let topics = by_topic(partitions)
-        .into_iter()
-        .map(|(topic, partitions)| ListOffsetsTopic {
-            name: topic.into(),
-            partitions: partitions
-                .into_iter()
-                .map(|(partition_index, timestamp)| ListOffsetsPartition {
-                    partition_index,
-                    timestamp,
-                    ..ListOffsetsPartition::default()
-                })
-                .collect(),
-        });
-    ListOffsetsRequest {
-        replica_id: -1,
-        topics: topics.collect(),
-        timeout_ms: 30_000,
-        ..ListOffsetsRequest::default()
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_leader_lookup_keeps_its_error() {
+        let partition = TopicPartition::new("t", 0);
+        let known = |leader| Ok(Leaders::from([(partition.clone(), leader)]));
+        let denied = ErrorCode::TopicAuthorizationFailed;
+        for (leaders, expected) in [
+            (known(Some(1)), Ok(1)),
+            (known(None), Err(ErrorCode::LeaderNotAvailable)),
+            (Ok(Leaders::new()), Err(ErrorCode::UnknownTopicOrPartition)),
+            (Err(ClientError::new(denied, "denied")), Err(denied)),
+        ] {
+            assert_eq!(
+                leader_of(&partition, &leaders).map_err(|failure| failure.code),
+                expected
+            );
+        }
     }
 }

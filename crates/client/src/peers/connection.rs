@@ -151,12 +151,7 @@ impl Connection {
 
     /// APIs and versions that the other node supports.
     pub async fn versions(&mut self, time_limit: Duration) -> io::Result<ApiVersionsResponse> {
-        let request = ApiVersionsRequest {
-            client_software_name: env!("CARGO_PKG_NAME").into(),
-            client_software_version: env!("CARGO_PKG_VERSION").into(),
-            ..ApiVersionsRequest::default()
-        };
-        self.call(&request, API_VERSIONS, time_limit).await
+        self.call(&versions_request(), API_VERSIONS, time_limit).await
     }
 
     /// Sends a request and waits for its response. `time_limit` limits the time without any data, so a large response may
@@ -256,6 +251,15 @@ impl Connection {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
             _ => Ok(()),
         }
+    }
+}
+
+/// An ApiVersions request that names this program.
+pub fn versions_request() -> ApiVersionsRequest {
+    ApiVersionsRequest {
+        client_software_name: env!("CARGO_PKG_NAME").into(),
+        client_software_version: env!("CARGO_PKG_VERSION").into(),
+        ..ApiVersionsRequest::default()
     }
 }
 

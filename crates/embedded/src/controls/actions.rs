@@ -5,14 +5,14 @@ use crate::controls::input::{Id, Input, Name, Number, WaitMs};
 use crate::controls::{cluster, groups};
 use crate::error::Error;
 use crate::nodes::{NodeAction, Nodes, TIMEOUT, retry};
+use ottla_client::client::coordinators::{CoordinatorKey, is_retriable};
+use ottla_client::client::partitions::TopicPartition;
+use ottla_client::client::requests;
 use ottla_decisions::metadata::{Image, Partition, Topic};
 use ottla_messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
-use ottla_messages::describe_groups_request::DescribeGroupsRequest;
 use ottla_messages::describe_transactions_request::DescribeTransactionsRequest;
-use ottla_messages::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
-use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
 use ottla_messages::init_producer_id_request::InitProducerIdRequest;
 use ottla_messages::{Message, Request};
 use ottla_node::coordinator::partition_of;
@@ -24,13 +24,6 @@ use std::time::Duration;
 
 const NAMES: &str =
     "move-leader, move-coordinator, evict-member, fence-producer, compact, kill, restart, pause, resume, isolate, heal";
-
-/// The group or transactional id whose coordinator is needed.
-#[derive(Clone, Copy)]
-pub enum Key<'a> {
-    Group(&'a str),
-    TransactionalId(&'a str),
-}
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -179,8 +172,8 @@ struct MovedCoordinator {
 
 async fn move_coordinator(nodes: &Nodes, request: MoveCoordinator) -> Answer {
     let (key, name, topic) = match (request.group.as_deref(), request.transactional_id.as_deref()) {
-        (Some(group), None) => (Key::Group(group), group, CONSUMER_OFFSETS),
-        (None, Some(id)) => (Key::TransactionalId(id), id, TRANSACTION_STATE),
+        (Some(group), None) => (CoordinatorKey::Group(group), group, CONSUMER_OFFSETS),
+        (None, Some(id)) => (CoordinatorKey::Transactions(id), id, TRANSACTION_STATE),
         _ => return Err(Refusal::invalid("group", "or transactional_id is needed, but not both")),
     };
     let to = request.to.map(i32::from);
@@ -247,16 +240,8 @@ async fn move_leaders(
     nodes
         .until_all("the new leader to be in sync", |image| all(image, is_in_sync))
         .await?;
-    let elected = TopicPartitions {
-        topic: topic.into(),
-        partitions: plans.iter().map(|(index, _)| *index).collect(),
-    };
-    nodes
-        .ask_controller(ElectLeadersRequest {
-            topic_partitions: Some(vec![elected]),
-            ..Default::default()
-        })
-        .await;
+    let elected = Vec::from_iter(plans.iter().map(|(index, _)| TopicPartition::new(topic, *index)));
+    nodes.ask_controller(requests::elect_leaders(&elected)).await;
     nodes
         .until_all("the election", |image| {
             all(image, |partition, replicas| partition.leader == replicas[0])
@@ -308,7 +293,7 @@ struct FencedProducer {
 /// Does what a new producer with this id does: aborts the open transaction, and raises the epoch.
 async fn fence(nodes: &Nodes, request: FenceProducer) -> Answer {
     let id = &*request.transactional_id;
-    let key = Key::TransactionalId(id);
+    let key = CoordinatorKey::Transactions(id);
     let (_, described) = ask_coordinator(
         nodes,
         key,
@@ -362,21 +347,10 @@ async fn compact(nodes: &Nodes, request: Compact) -> Answer {
 }
 
 /// Returns the coordinator once it answers.
-async fn until_loaded(nodes: &Nodes, key: Key<'_>) -> Result<NodeId, Error> {
+async fn until_loaded(nodes: &Nodes, key: CoordinatorKey<'_>) -> Result<NodeId, Error> {
     Ok(match key {
-        Key::Group(id) => {
-            ask_coordinator(
-                nodes,
-                key,
-                DescribeGroupsRequest {
-                    groups: vec![id.into()],
-                    ..Default::default()
-                },
-            )
-            .await?
-            .0
-        }
-        Key::TransactionalId(id) => {
+        CoordinatorKey::Group(id) => ask_coordinator(nodes, key, requests::describe_group(id)).await?.0,
+        CoordinatorKey::Transactions(id) => {
             ask_coordinator(
                 nodes,
                 key,
@@ -393,20 +367,16 @@ async fn until_loaded(nodes: &Nodes, key: Key<'_>) -> Result<NodeId, Error> {
 /// Repeats a request while the coordinator moves, loads or is busy. Returns the coordinator and its response.
 async fn ask_coordinator<Q: Request + Clone>(
     nodes: &Nodes,
-    key: Key<'_>,
+    key: CoordinatorKey<'_>,
     request: Q,
 ) -> Result<(NodeId, Q::Answer), Error> {
-    use ErrorCode::{ConcurrentTransactions, CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
     let attempt = || async {
         let Some(coordinator) = coordinator(nodes, key).await else {
             return Ok(None);
         };
         let response = nodes.ask(coordinator, request.clone()).await.filter(|response| {
             let error = response.first_error().map(ErrorCode::from_code);
-            !matches!(
-                error,
-                Some(ConcurrentTransactions | CoordinatorLoadInProgress | CoordinatorNotAvailable | NotCoordinator)
-            )
+            !error.is_some_and(is_retriable)
         });
         Ok(response.map(|response| (coordinator, response)))
     };
@@ -415,16 +385,8 @@ async fn ask_coordinator<Q: Request + Clone>(
         .ok_or_else(|| Error::Timeout("The coordinator is not available".into()))
 }
 
-pub async fn coordinator(nodes: &Nodes, key: Key<'_>) -> Option<NodeId> {
-    let (key_type, key) = match key {
-        Key::Group(id) => (0, id),
-        Key::TransactionalId(id) => (1, id),
-    };
-    let request = FindCoordinatorRequest {
-        key_type,
-        coordinator_keys: vec![key.into()],
-        ..Default::default()
-    };
+pub async fn coordinator(nodes: &Nodes, key: CoordinatorKey<'_>) -> Option<NodeId> {
+    let request = requests::find_coordinator(key);
     let response = nodes.ask(nodes.image().await.ok()?.0, request).await?;
     response
         .coordinators

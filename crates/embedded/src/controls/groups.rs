@@ -1,22 +1,19 @@
 //! Describes groups of all types, waits for their state or lag, and evicts their members.
 
-use crate::controls::actions::{Key, coordinator};
+use crate::controls::actions::coordinator;
 use crate::controls::answer::{Answer, Refusal, to_json};
 use crate::controls::input::{Name, Number, WaitMs};
 use crate::nodes::{Nodes, retry};
 use compact_str::CompactString;
+use ottla_client::client::coordinators::CoordinatorKey;
+use ottla_client::client::partitions::{EARLIEST, LATEST};
+use ottla_client::client::requests;
 use ottla_decisions::metadata::Topic;
 use ottla_messages::Message;
 use ottla_messages::consumer_group_describe_request::ConsumerGroupDescribeRequest;
 use ottla_messages::consumer_protocol_assignment::ConsumerProtocolAssignment;
 use ottla_messages::describe_groups_request::DescribeGroupsRequest;
-use ottla_messages::describe_share_group_offsets_request::{
-    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
-};
-use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_messages::list_groups_request::ListGroupsRequest;
-use ottla_messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
-use ottla_messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use ottla_messages::share_group_describe_request::ShareGroupDescribeRequest;
 use ottla_messages::streams_group_describe_request::StreamsGroupDescribeRequest;
 use ottla_messages::streams_group_describe_response::DescribedGroup as DescribedStreamsGroup;
@@ -38,9 +35,6 @@ const STATES: [&str; 7] = [
     "Reconciling",
     "NotReady",
 ];
-/// The timestamps with which ListOffsets asks for the start and the end of a log.
-const EARLIEST: i64 = -2;
-const LATEST: i64 = -1;
 /// How much is read at a time to see whether only markers and aborted records are left.
 const PEEK_BYTES: i32 = 64 << 10;
 const MAX_NAMED_GROUPS: usize = 20;
@@ -148,7 +142,7 @@ pub async fn wait(nodes: &Nodes, id: &str, query: GroupQuery) -> Answer {
 }
 
 async fn no_group(nodes: &Nodes, id: &str) -> String {
-    match coordinator(nodes, Key::Group(id)).await {
+    match coordinator(nodes, CoordinatorKey::Group(id)).await {
         Some(_) => format!("There is no group {id}. {}", known_groups(nodes).await),
         None => format!("The coordinator of the group {id} is not available"),
     }
@@ -213,7 +207,7 @@ pub async fn evict_members(nodes: &Nodes, request: EvictMembers) -> Answer {
 }
 
 async fn find(nodes: &Nodes, id: &str) -> Option<(NodeId, Group)> {
-    let coordinator = coordinator(nodes, Key::Group(id)).await?;
+    let coordinator = coordinator(nodes, CoordinatorKey::Group(id)).await?;
     let id = CompactString::from(id);
     Some((coordinator, nodes.run(coordinator, |node| describe(node, id)).await??))
 }
@@ -257,12 +251,8 @@ async fn inspect(nodes: &Nodes, id: &str, only: Option<&str>, with_lag: bool) ->
 async fn describe(node: NodeAccess, id: CompactString) -> Option<Group> {
     let mut group = describe_members(&node, &id).await?;
     if group.kind == "share" {
-        let groups = vec![DescribeShareGroupOffsetsRequestGroup {
-            group_id: id,
-            topics: None,
-        }];
         let response = node
-            .ask(DescribeShareGroupOffsetsRequest { groups })
+            .ask(requests::share_group_offsets([id]))
             .await
             .filter(|it| it.first_error().is_none())?;
         for topic in response.groups.into_iter().flat_map(|group| group.topics) {
@@ -274,16 +264,8 @@ async fn describe(node: NodeAccess, id: CompactString) -> Option<Group> {
             );
         }
     } else {
-        let groups = vec![OffsetFetchRequestGroup {
-            group_id: id,
-            topics: None,
-            ..Default::default()
-        }];
         let response = node
-            .ask(OffsetFetchRequest {
-                groups,
-                ..Default::default()
-            })
+            .ask(requests::group_offsets([id]))
             .await
             .filter(|it| it.first_error().is_none())?;
         let image = node.image();
@@ -392,25 +374,9 @@ async fn list_offsets(nodes: &Nodes, topic: &Topic, timestamp: i64) -> BTreeMap<
     let mut offsets = BTreeMap::new();
     for broker in nodes.broker_ids() {
         let led = topic.partitions().iter().filter(|partition| partition.leader == broker);
-        let partitions = led.map(|partition| ListOffsetsPartition {
-            partition_index: partition.index,
-            timestamp,
-            ..Default::default()
-        });
-        let topics = vec![ListOffsetsTopic {
-            name: topic.name.clone(),
-            partitions: partitions.collect(),
-        }];
-        let response = nodes
-            .ask(
-                broker,
-                ListOffsetsRequest {
-                    replica_id: -1,
-                    topics,
-                    ..Default::default()
-                },
-            )
-            .await;
+        let partitions = led.map(|partition| (partition.index, requests::ANY_EPOCH));
+        let request = requests::list_offsets_of(&topic.name, partitions, timestamp);
+        let response = nodes.ask(broker, request).await;
         let rows = response
             .into_iter()
             .flat_map(|response| response.topics)
@@ -431,27 +397,10 @@ async fn has_no_records(
     mut rest: std::ops::Range<Offset>,
 ) -> Option<bool> {
     while !rest.is_empty() {
-        let partitions = vec![FetchPartition {
-            partition: index,
-            fetch_offset: rest.start,
-            partition_max_bytes: PEEK_BYTES,
-            ..Default::default()
-        }];
-        let topics = vec![FetchTopic {
-            topic_id: topic.id,
-            partitions,
-            ..Default::default()
-        }];
-        let response = nodes
-            .ask(
-                topic.partition(index)?.leader,
-                FetchRequest {
-                    isolation_level: 1,
-                    topics,
-                    ..Default::default()
-                },
-            )
-            .await?;
+        let partition = requests::fetch_from(index, rest.start, PEEK_BYTES);
+        let mut request = requests::fetch(&topic.name, topic.id, partition);
+        request.isolation_level = 1;
+        let response = nodes.ask(topic.partition(index)?.leader, request).await?;
         let data = response.responses.first()?.partitions.first()?;
         let Some(Records::Bytes(records)) = &data.records else {
             return None;

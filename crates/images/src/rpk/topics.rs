@@ -4,12 +4,8 @@ use crate::rpk::flags::Flags;
 use crate::rpk::{cannot, client, table};
 use crate::settings::redpanda::Keys;
 use compact_str::CompactString;
-use ottla_client::client::To;
-use ottla_messages::create_topics_request as wanted;
+use ottla_client::client::requests;
 use ottla_messages::create_topics_request::CreateTopicsRequest;
-use ottla_messages::create_topics_response::CreateTopicsResponse;
-use ottla_messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
-use ottla_messages::delete_topics_response::DeleteTopicsResponse;
 use ottla_messages::metadata_response::MetadataResponseTopic;
 use ottla_tools::exit::ToolExit;
 use ottla_tools::print_line;
@@ -46,29 +42,21 @@ pub async fn create(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
     let partitions = flags.number("partitions", -1).map_err(ToolExit::failed)?;
     let replicas = flags.number("replicas", -1).map_err(ToolExit::failed)?;
     let configs = flags.all("topic-config").map(|config| {
-        let (name, value) = config
+        config
             .split_once('=')
-            .ok_or_else(|| ToolExit::failed(format!("invalid topic config \"{config}\": expected key=value")))?;
-        Ok(wanted::CreatableTopicConfig {
-            name: name.into(),
-            value: Some(value.into()),
-        })
+            .ok_or_else(|| ToolExit::failed(format!("invalid topic config \"{config}\": expected key=value")))
     });
     let configs = configs.collect::<Result<Vec<_>, ToolExit>>()?;
-    let topics = named(flags)?.iter().map(|name| wanted::CreatableTopic {
-        name: name.as_str().into(),
-        num_partitions: partitions,
-        replication_factor: replicas,
-        configs: configs.clone(),
-        ..wanted::CreatableTopic::default()
-    });
+    let topics = named(flags)?
+        .iter()
+        .map(|name| requests::new_topic(name, partitions, replicas, configs.clone()));
     let request = CreateTopicsRequest {
         topics: topics.collect(),
         timeout_ms: TIMEOUT_MS,
         validate_only: flags.has("dry"),
     };
-    let answer = client(keys)?.ask("createTopics", To::Anyone, &request).await;
-    let answer: CreateTopicsResponse = answer.map_err(cannot("create topics"))?;
+    let answer = client(keys)?.admin(&request).await;
+    let answer = answer.map_err(cannot("create topics"))?;
     let may_exist = flags.has("if-not-exists");
     let outcomes = answer.topics.iter().map(|topic| {
         let error = ErrorCode::from_code(topic.error_code);
@@ -96,18 +84,9 @@ pub async fn delete(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
     } else {
         given.iter().map(|name| name.as_str().into()).collect()
     };
-    let state = |name: &CompactString| DeleteTopicState {
-        name: Some(name.clone()),
-        ..DeleteTopicState::default()
-    };
-    let request = DeleteTopicsRequest {
-        // The request has the names twice: `topics` is sent from version 6 on, `topic_names` before that.
-        topics: names.iter().map(state).collect(),
-        topic_names: names,
-        timeout_ms: TIMEOUT_MS,
-    };
-    let answer = client.ask("deleteTopics", To::Anyone, &request).await;
-    let answer: DeleteTopicsResponse = answer.map_err(cannot("delete topics"))?;
+    let request = requests::delete_topics(names, TIMEOUT_MS);
+    let answer = client.admin(&request).await;
+    let answer = answer.map_err(cannot("delete topics"))?;
     let outcomes = answer.responses.iter().map(|topic| {
         let name = topic.name.as_deref().unwrap_or_default().to_owned();
         let error = ErrorCode::from_code(topic.error_code);

@@ -4,10 +4,8 @@ use crate::api;
 use crate::monitoring::exposition::{Exposition, Kind::Gauge};
 use crate::services::Services;
 use crate::session::peer::Peer;
+use ottla_client::client::requests;
 use ottla_messages::Request;
-use ottla_messages::describe_share_group_offsets_request::{
-    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
-};
 use ottla_messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup as DescribedGroup;
 use ottla_messages::list_groups_request::ListGroupsRequest;
 use ottla_types::topics::SHARE_GROUP_STATE;
@@ -31,11 +29,8 @@ pub async fn describe(services: &Services) -> Vec<DescribedGroup> {
             ..Default::default()
         };
         for group in ask(services, list).await?.groups {
-            let groups = vec![DescribeShareGroupOffsetsRequestGroup {
-                group_id: group.group_id,
-                topics: None,
-            }];
-            described.extend(ask(services, DescribeShareGroupOffsetsRequest { groups }).await?.groups);
+            let request = requests::share_group_offsets([group.group_id]);
+            described.extend(ask(services, request).await?.groups);
         }
         Some(())
     };

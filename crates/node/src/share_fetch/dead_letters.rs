@@ -8,8 +8,8 @@ use crate::share_fetch::SharePartitionManager;
 use crate::share_fetch::partition::LedPartition;
 use bytes::Bytes;
 use compact_str::CompactString;
+use ottla_client::client::requests;
 use ottla_decisions::share::{DEAD_LETTER_SWITCH, DeadLetter, DeadLetterTopic};
-use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use ottla_messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_messages::writer::Records;
 use ottla_records::batch::batches;
@@ -221,21 +221,7 @@ impl LetterWriter {
 /// Asks the controller for the topic. Returns the reason why it cannot be used yet.
 async fn create(sharing: &SharePartitionManager, name: CompactString) -> ErrorCode {
     let configs = [(DEAD_LETTER_SWITCH, "true"), ("message.timestamp.type", "CreateTime")];
-    let configs = configs.map(|(name, value)| CreatableTopicConfig {
-        name: name.into(),
-        value: Some(value.into()),
-    });
-    let request = CreateTopicsRequest {
-        topics: vec![CreatableTopic {
-            name,
-            num_partitions: -1,
-            replication_factor: -1,
-            configs: configs.to_vec(),
-            ..Default::default()
-        }],
-        timeout_ms: TIMEOUT_MS,
-        ..Default::default()
-    };
+    let request = requests::create_topic(requests::new_topic(name, -1, -1, configs), TIMEOUT_MS);
     let answer = sharing.controller.create_topics(request).await;
     let code = answer.ok().and_then(|answer| Some(answer.topics.first()?.error_code));
     match code.map(ErrorCode::from_code) {

@@ -7,8 +7,9 @@ use crate::replication::tier::Tier;
 use crate::services::Services;
 use crate::tiering::topic_client::{CONSUMER, EARLIEST, LATEST, Leader, TopicClient};
 use ottla_client::client::producer::partitioner;
+use ottla_client::client::requests;
 use ottla_disk::storage::replace::replace;
-use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use ottla_messages::create_topics_request::CreateTopicsRequest;
 use ottla_records::batch::batches;
 use ottla_records::build::{BatchBuilder, BatchSpec};
 use ottla_records::compress::{Codec, Compression};
@@ -251,18 +252,14 @@ impl MetadataTopic {
             ("remote.storage.enable", "false".into()),
             ("retention.ms", settings.retention_ms.to_string()),
         ];
-        let configs = configs.map(|(name, value)| CreatableTopicConfig {
-            name: name.into(),
-            value: Some(value.into()),
-        });
+        let topic = requests::new_topic(
+            REMOTE_LOG_METADATA,
+            settings.partitions,
+            settings.replication_factor,
+            configs,
+        );
         let request = CreateTopicsRequest {
-            topics: vec![CreatableTopic {
-                name: REMOTE_LOG_METADATA.into(),
-                num_partitions: settings.partitions,
-                replication_factor: settings.replication_factor,
-                configs: configs.into(),
-                ..CreatableTopic::default()
-            }],
+            topics: vec![topic],
             ..CreateTopicsRequest::default()
         };
         let response = self.services.controller.channel.create_topics(request).await.ok();

@@ -6,10 +6,8 @@ use crate::{Answer, invalid, required, share_groups, short, to_json};
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::offsets::{commit, committed};
-use ottla_client::client::partitions::{EARLIEST, LATEST, by_topic};
-use ottla_messages::alter_share_group_offsets_request::{
-    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
-};
+use ottla_client::client::partitions::{EARLIEST, LATEST};
+use ottla_client::client::requests;
 use ottla_messages::delete_groups_request::DeleteGroupsRequest;
 use ottla_messages::{Message, Request};
 use ottla_types::ErrorCode;
@@ -161,30 +159,15 @@ async fn set_offsets(cluster: &mut Cluster, group: &str, is_share: bool, offsets
         return committed
             .map_err(|failure| ClientError::new(failure.code, format!("{} {failure}", failure.code.text())));
     }
-    let partition = |(partition_index, &start_offset)| AlterShareGroupOffsetsRequestPartition {
-        partition_index,
-        start_offset,
-    };
-    let topics = by_topic(offsets)
-        .into_iter()
-        .map(|(name, partitions)| AlterShareGroupOffsetsRequestTopic {
-            topic_name: name.into(),
-            partitions: partitions.into_iter().map(partition).collect(),
-        });
-    let request = AlterShareGroupOffsetsRequest {
-        group_id: group.into(),
-        topics: topics.collect(),
-    };
-    change(cluster, group, &request).await
+    change(cluster, group, &requests::alter_share_group_offsets(group, offsets)).await
 }
 
 async fn change<Q: Request>(cluster: &mut Cluster, group: &str, request: &Q) -> Result<(), ClientError> {
-    let error = |answer: &Q::Answer| answer.first_error().unwrap_or(0);
     let answer = cluster
         .client
-        .ask_coordinator(Q::LAST_VERSION, "page", CoordinatorKey::Group(group), request, error)
+        .ask_coordinator("page", CoordinatorKey::Group(group), request)
         .await?;
-    ClientError::check(error(&answer), None)
+    ClientError::check(answer.first_error().unwrap_or(0), None)
 }
 
 fn refusal(failure: ClientError) -> Response {

@@ -5,15 +5,15 @@ use crate::cluster::Cluster;
 use crate::http::Response;
 use crate::schemas::Schemas;
 use crate::{Answer, invalid, required, to_json};
+use bytes::Bytes;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::producer::partitioner;
+use ottla_client::client::requests;
 use ottla_client::hosting::SchemaName;
-use ottla_messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use ottla_messages::writer::Records;
 use ottla_records::compress::Compression;
 use ottla_records::{BatchBuilder, BatchSpec};
 use ottla_search::SchemaSource;
-use ottla_types::Timestamp;
+use ottla_types::{Timestamp, Uuid};
 use serde::{Deserialize, Serialize};
 
 /// Last version of Produce that uses topic names instead of ids.
@@ -52,7 +52,7 @@ struct ProducedMessage {
 
 /// A batch with one record.
 pub struct Outgoing {
-    batch: Records,
+    batch: Bytes,
     /// It chooses the same partition as with Java's producer. Without a key, the time takes its place.
     key: Vec<u8>,
 }
@@ -68,7 +68,7 @@ impl Outgoing {
         let mut batch = BatchBuilder::new(BatchSpec::default());
         batch.push(now, key, value, headers);
         Outgoing {
-            batch: Records::Bytes(batch.finish(compression)),
+            batch: batch.finish(compression),
             key: key.unwrap_or(&now.to_be_bytes()).to_vec(),
         }
     }
@@ -141,19 +141,7 @@ pub async fn send(cluster: &mut Cluster, topic: &str, partition: Option<usize>, 
     let partitions = cluster.topic(topic).await?.partitions;
     let partition = partitions.get(partition.unwrap_or_else(|| partitioner::of_key(&message.key, partitions.len())));
     let partition = partition.ok_or_else(|| invalid("The topic has no such partition."))?;
-    let request = ProduceRequest {
-        acks: -1,
-        timeout_ms: TIMEOUT_MS,
-        topic_data: vec![TopicProduceData {
-            name: topic.into(),
-            partition_data: vec![PartitionProduceData {
-                index: partition.partition_index,
-                records: Some(message.batch),
-            }],
-            ..TopicProduceData::default()
-        }],
-        ..ProduceRequest::default()
-    };
+    let request = requests::produce(topic, Uuid::ZERO, partition.partition_index, message.batch, TIMEOUT_MS);
     let answer = cluster.ask(partition.leader_id, WITH_NAMES, &request).await;
     let topics = answer.into_iter().flat_map(|answer| answer.responses);
     let result = topics.flat_map(|topic| topic.partition_responses).next();

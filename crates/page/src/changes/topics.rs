@@ -1,19 +1,13 @@
 //! Creates, configures, grows, empties and deletes topics.
 
 use crate::changes::TIMEOUT_MS;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, name_of};
 use crate::http::Response;
-use crate::topics::TOPIC_RESOURCE;
 use crate::{Answer, invalid, required, short, to_json};
-use ottla_client::client::To;
 use ottla_client::client::failure::ClientError;
-use ottla_messages::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
-use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
-use ottla_messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
+use ottla_client::client::partitions::TopicPartition;
+use ottla_client::client::{To, requests};
 use ottla_messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
-use ottla_messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-};
 use ottla_messages::metadata_response::MetadataResponseTopic;
 use ottla_types::{ErrorCode, Offset, PartitionId, topics};
 use serde::Deserialize;
@@ -21,9 +15,6 @@ use std::collections::BTreeMap;
 
 /// In CreateTopics, this stands for the broker's default.
 const DEFAULT: i16 = -1;
-/// The operations of IncrementalAlterConfigs.
-const SET: i8 = 0;
-const DELETE: i8 = 1;
 
 #[derive(Deserialize)]
 pub struct NewTopic {
@@ -38,25 +29,15 @@ pub async fn create(cluster: &mut Cluster, form: &NewTopic) -> Answer {
     configs
         .iter()
         .try_for_each(|(name, value)| short(name).and(short(value)).map(drop))?;
-    let configs = configs.iter().map(|(name, value)| CreatableTopicConfig {
-        name: name.into(),
-        value: Some(value.into()),
-    });
-    let request = CreateTopicsRequest {
-        topics: vec![CreatableTopic {
-            name: required("topic", &form.topic)?.into(),
-            num_partitions: form.partitions.unwrap_or(DEFAULT.into()),
-            replication_factor: form.replicas.unwrap_or(DEFAULT),
-            assignments: Vec::new(),
-            configs: configs.collect(),
-        }],
-        timeout_ms: TIMEOUT_MS,
-        validate_only: false,
-    };
-    let answer = cluster.client.ask("createTopics", To::Anyone, &request).await?;
-    for topic in answer.topics {
-        ClientError::check(topic.error_code, topic.error_message.as_deref())?;
-    }
+    let (partitions, replicas) = (
+        form.partitions.unwrap_or(DEFAULT.into()),
+        form.replicas.unwrap_or(DEFAULT),
+    );
+    let topic = requests::new_topic(required("topic", &form.topic)?, partitions, replicas, configs.to_vec());
+    cluster
+        .client
+        .admin_checked(&requests::create_topic(topic, TIMEOUT_MS))
+        .await?;
     to_json(&())
 }
 
@@ -70,28 +51,15 @@ pub struct NewConfigs {
 }
 
 pub async fn configure(cluster: &mut Cluster, form: &NewConfigs) -> Answer {
-    let configs = form.configs.iter().map(|(name, value)| {
-        Ok(AlterableConfig {
-            name: short(name)?.into(),
-            config_operation: if value.is_some() { SET } else { DELETE },
-            value: value.as_deref().map(short).transpose()?.map(Into::into),
-        })
-    });
-    let request = IncrementalAlterConfigsRequest {
-        resources: vec![AlterConfigsResource {
-            resource_type: TOPIC_RESOURCE,
-            resource_name: required("topic", &form.topic)?.into(),
-            configs: configs.collect::<Result<_, Response>>()?,
-        }],
-        validate_only: form.preview == Some(true),
-    };
-    let answer = cluster
-        .client
-        .ask("incrementalAlterConfigs", To::Anyone, &request)
-        .await?;
-    for topic in answer.responses {
-        ClientError::check(topic.error_code, topic.error_message.as_deref())?;
-    }
+    let topic = required("topic", &form.topic)?;
+    let configs = form
+        .configs
+        .iter()
+        .map(|(name, value)| Ok((short(name)?, value.as_deref().map(short).transpose()?)));
+    let configs = configs.collect::<Result<Vec<_>, Response>>()?;
+    let mut request = requests::alter_configs([requests::config_change(requests::TOPIC, topic, configs)]);
+    request.validate_only = form.preview == Some(true);
+    cluster.client.admin_checked(&request).await?;
     to_json(&())
 }
 
@@ -102,19 +70,8 @@ pub struct NewSize {
 }
 
 pub async fn grow(cluster: &mut Cluster, form: &NewSize) -> Answer {
-    let request = CreatePartitionsRequest {
-        topics: vec![CreatePartitionsTopic {
-            name: required("topic", &form.topic)?.into(),
-            count: form.partitions,
-            assignments: None,
-        }],
-        timeout_ms: TIMEOUT_MS,
-        validate_only: false,
-    };
-    let answer = cluster.client.ask("createPartitions", To::Anyone, &request).await?;
-    for topic in answer.results {
-        ClientError::check(topic.error_code, topic.error_message.as_deref())?;
-    }
+    let request = requests::create_partitions([(required("topic", &form.topic)?, form.partitions)], TIMEOUT_MS);
+    cluster.client.admin_checked(&request).await?;
     to_json(&())
 }
 
@@ -157,24 +114,11 @@ pub async fn empty(cluster: &mut Cluster, form: &ShownTopic) -> Answer {
                 "Partition {partition_index} is new, or not available. Nothing was changed."
             ))
         })?;
-        by_leader
-            .entry(partition.leader_id)
-            .or_default()
-            .push(DeleteRecordsPartition {
-                partition_index,
-                offset,
-                ..Default::default()
-            });
+        let name = TopicPartition::new(name_of(&topic), partition_index);
+        by_leader.entry(partition.leader_id).or_default().push((name, offset));
     }
     for (leader, partitions) in by_leader {
-        let request = DeleteRecordsRequest {
-            topics: vec![DeleteRecordsTopic {
-                name: topic.name.clone().unwrap_or_default(),
-                ottla_mirror_source: None,
-                partitions,
-            }],
-            timeout_ms: TIMEOUT_MS,
-        };
+        let request = requests::delete_records(partitions.iter().map(|(name, offset)| (name, *offset)), TIMEOUT_MS);
         let answer = cluster.client.ask("deleteRecords", To::Node(leader), &request).await?;
         for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
             let is_compacted = partition.error_code == ErrorCode::PolicyViolation.code();
@@ -194,9 +138,6 @@ pub async fn delete(cluster: &mut Cluster, form: &ShownTopic) -> Answer {
         topic_names: Vec::new(),
         timeout_ms: TIMEOUT_MS,
     };
-    let answer = cluster.client.ask("deleteTopics", To::Anyone, &request).await?;
-    for topic in answer.responses {
-        ClientError::check(topic.error_code, topic.error_message.as_deref())?;
-    }
+    cluster.client.admin_checked(&request).await?;
     to_json(&())
 }

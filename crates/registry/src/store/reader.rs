@@ -2,7 +2,8 @@
 //! acknowledged. Requests that arrive together share a round.
 
 use crate::store::snapshot::Snapshot;
-use crate::topic::{EARLIEST, LATEST, TOPIC, Topic, TopicError};
+use crate::topic::{TOPIC, Topic, TopicError};
+use ottla_client::client::partitions::{EARLIEST, LATEST};
 use ottla_records::batches;
 use ottla_system::Instant;
 use ottla_types::ErrorCode;

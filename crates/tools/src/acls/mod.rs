@@ -12,11 +12,10 @@ use crate::options::Options;
 use crate::usage::{CONNECTION, HELP, Usage, VERSION, exactly_one, option, section};
 use crate::{Bootstrap, connect, java_exceptions, java_order, print_line};
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::{Client, To};
-use ottla_decisions::auth::resource::{Operation, PatternType, Permission, ResourceType};
+use ottla_client::client::{Client, requests};
+use ottla_decisions::auth::resource::{Operation, PatternType, Permission};
 use ottla_messages::create_acls_request::{AclCreation, CreateAclsRequest};
 use ottla_messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
-use ottla_messages::describe_acls_request::DescribeAclsRequest;
 use std::collections::BTreeSet;
 use std::io;
 use std::io::IsTerminal;
@@ -166,9 +165,7 @@ async fn create(client: &mut Client, pattern: &Pattern, entries: &BTreeSet<Entry
     let request = CreateAclsRequest {
         creations: creations.collect(),
     };
-    let answer = client.ask("createAcls", To::Anyone, &request).await?;
-    let mut results = answer.results.iter();
-    results.try_for_each(|result| ClientError::check(result.error_code, result.error_message.as_deref()))
+    client.admin_checked(&request).await.map(drop)
 }
 
 /// Deletes the entries, one resource at a time. The user must confirm each resource unless `--force` is given. A
@@ -225,14 +222,7 @@ async fn delete(client: &mut Client, pattern: &Pattern, entries: &BTreeSet<Entry
     let request = DeleteAclsRequest {
         filters: if filters.is_empty() { vec![all] } else { filters },
     };
-    let answer = client.ask("deleteAcls", To::Anyone, &request).await?;
-    for result in &answer.filter_results {
-        ClientError::check(result.error_code, result.error_message.as_deref())?;
-        // Besides the filter as a whole, each entry that it matched has an error code.
-        let mut removed = result.matching_acls.iter();
-        removed.try_for_each(|acl| ClientError::check(acl.error_code, acl.error_message.as_deref()))?;
-    }
-    Ok(())
+    client.admin_checked(&request).await.map(drop)
 }
 
 /// Prints the entries of the named resources, or of all. With `--principal`, prints a separate list for each principal.
@@ -277,17 +267,13 @@ fn show(lists: &Lists) {
 
 /// Fetches the entries for the given resources, or for all.
 async fn describe(client: &mut Client, pattern: Option<&Pattern>) -> Result<Lists, ClientError> {
-    let request = DescribeAclsRequest {
-        resource_type_filter: pattern.map_or(ResourceType::Any.code(), |pattern| pattern.resource_type),
-        resource_name_filter: pattern.map(|pattern| pattern.name.as_str().into()),
-        pattern_type_filter: pattern.map_or(PatternType::Any.code(), |pattern| pattern.pattern_type),
-        principal_filter: None,
-        host_filter: None,
-        operation: Operation::Any.code(),
-        permission_type: Permission::Any.code(),
-    };
-    let answer = client.ask("describeAcls", To::Anyone, &request).await?;
-    ClientError::check(answer.error_code, answer.error_message.as_deref())?;
+    let mut request = requests::describe_all_acls();
+    if let Some(pattern) = pattern {
+        request.resource_type_filter = pattern.resource_type;
+        request.resource_name_filter = Some(pattern.name.as_str().into());
+        request.pattern_type_filter = pattern.pattern_type;
+    }
+    let answer = client.admin_checked(&request).await?;
     let mut lists = Lists::new();
     for resource in answer.resources {
         let pattern = Pattern {

@@ -3,7 +3,7 @@
 use crate::balance::execution::{Execution, PAUSE};
 use crate::balance::requests::{explain, is_final};
 use crate::balance::{report, requests, run_until_signal, shared_options};
-use crate::config_requests::{BROKER, alter_request, check_configs, config_change, configure_broker};
+use crate::config_requests::{configure_broker, set_or_delete};
 use crate::exit::ToolExit;
 use crate::metadata_quorum::{HOW_TO_ADD_A_VOTER, add_voter_command, quorum, voters};
 use crate::own_options::{flag, option, text};
@@ -14,7 +14,8 @@ use crate::{print_error, print_line, shell_word};
 use clap::{ArgAction, ArgMatches, Command, value_parser};
 use ottla_balance::{BrokerState, Goal, Plan, QuorumRisk, Voter, check_quorum, plan};
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::{Client, To, ask_once};
+use ottla_client::client::requests::{BROKER, alter_configs};
+use ottla_client::client::{Client, ask_once};
 use ottla_config::voters::Address;
 use ottla_messages::remove_raft_voter_request::RemoveRaftVoterRequest;
 use ottla_messages::unregister_broker_request::UnregisterBrokerRequest;
@@ -326,13 +327,12 @@ async fn remove(client: &mut Client, id: NodeId, voter: Option<&Voter>) -> Resul
             voter_id: id,
             voter_directory_id: voter.directory,
         };
-        let answer = client.ask("removeRaftVoter", To::Anyone, &request).await?;
-        ClientError::check(answer.error_code, answer.error_message.as_deref())?;
+        client.admin_checked(&request).await?;
         print_line(format!("Node {id} is no longer a voter."));
     }
     let is_cleared = matches!(timeout(CONTROLLER_TIMEOUT, clear_configs(client, id)).await, Ok(Ok(())));
     let request = UnregisterBrokerRequest { broker_id: id };
-    let answer = client.ask("unregisterBroker", To::Anyone, &request).await?;
+    let answer = client.admin(&request).await?;
     if answer.error_code != ErrorCode::BrokerIdNotRegistered.code() {
         ClientError::check(answer.error_code, answer.error_message.as_deref())?;
     }
@@ -356,10 +356,10 @@ async fn clear_configs(client: &mut Client, id: NodeId) -> Result<(), ClientErro
         host: listener.host.to_string(),
         port: listener.port.into(),
     };
-    let request = alter_request(vec![config_change(
+    let request = alter_configs([set_or_delete(
         BROKER,
         id,
         &[CORDON, RATES[0], RATES[1]].map(|key| (key, "")),
     )]);
-    check_configs(ask_once(&address, client.settings(), &request).await?)
+    ClientError::check_all(&ask_once(&address, client.settings(), &request).await?)
 }

@@ -3,10 +3,10 @@
 use crate::exit::ToolExit;
 use crate::reassign_partitions::moves;
 use ottla_balance::{Move, PartitionName};
+use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::partitions::{TopicPartition, by_topic};
-use ottla_client::client::{Client, To};
-use ottla_messages::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
+use ottla_client::client::partitions::TopicPartition;
+use ottla_client::client::requests::elect_leaders;
 use ottla_types::ErrorCode;
 
 const RIGHTS: &str = "A plan needs Describe and DescribeConfigs on the cluster and on the topics. Changes also need Alter \
@@ -77,15 +77,6 @@ pub async fn elect(client: &mut Client, partitions: &[PartitionName]) -> Result<
         return Ok(());
     }
     let partitions = Vec::from_iter(partitions.iter().map(topic_partition));
-    let topics = by_topic(partitions.iter().map(|partition| (partition, ())));
-    let topics = topics.into_iter().map(|(topic, partitions)| TopicPartitions {
-        topic: topic.into(),
-        partitions: partitions.into_iter().map(|(index, ())| index).collect(),
-    });
-    let request = ElectLeadersRequest {
-        topic_partitions: Some(topics.collect()),
-        ..ElectLeadersRequest::default()
-    };
-    let answer = client.ask("electLeaders", To::Anyone, &request).await?;
+    let answer = client.admin(&elect_leaders(&partitions)).await?;
     ClientError::check(answer.error_code, None)
 }

@@ -1,14 +1,13 @@
 //! Reads the state of a cluster: brokers, disks, partitions, running moves and throttles.
 
 use crate::balance::requests::is_final;
-use crate::config_requests::{BROKER, TOPIC, config_request};
 use crate::reassign_partitions::moves::{self, Moves};
 use crate::reassign_partitions::throttles::{RATES, REPLICAS, own_rate};
 use crate::topic_configs::TOPICS_PER_REQUEST;
 use ottla_balance::{BrokerState, Cluster, Partition, PartitionName};
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::{Client, To, ask_each};
-use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
+use ottla_client::client::requests::{BROKER, TOPIC, describe_configs, describe_disks};
+use ottla_client::client::{Client, ask_each};
 use ottla_messages::describe_log_dirs_response::{DescribeLogDirsResponse, DescribeLogDirsResult};
 use ottla_messages::metadata_response::MetadataResponse;
 use ottla_types::{ErrorCode, NodeId, PartitionId};
@@ -122,8 +121,8 @@ impl Snapshot {
 
     async fn read_topic_configs(&mut self, client: &mut Client) -> Result<(), ClientError> {
         for topics in Vec::from_iter(self.throttled.keys().cloned()).chunks(TOPICS_PER_REQUEST) {
-            let request = config_request(TOPIC, topics, &[MIN_ISR, REPLICAS[0], REPLICAS[1]]);
-            let answer = client.ask("describeConfigs", To::Anyone, &request).await?;
+            let request = describe_configs(TOPIC, topics, &[MIN_ISR, REPLICAS[0], REPLICAS[1]]);
+            let answer = client.admin(&request).await?;
             for result in answer.results {
                 if result.error_code != ErrorCode::UnknownTopicOrPartition.code() {
                     ClientError::check(result.error_code, result.error_message.as_deref())?;
@@ -150,11 +149,8 @@ impl Snapshot {
     async fn read_brokers(&mut self, client: &Client, max_disk_percent: i64) -> Result<(), ClientError> {
         let brokers = client.known().iter().cloned().collect();
         let (disks, configs) = tokio::join!(
-            ask_each(&brokers, client.settings(), |_| DescribeLogDirsRequest {
-                topics: None,
-                ottla_include_integrity: true
-            }),
-            ask_each(&brokers, client.settings(), |id| config_request(BROKER, [id], &RATES))
+            ask_each(&brokers, client.settings(), |_| describe_disks(true)),
+            ask_each(&brokers, client.settings(), |id| describe_configs(BROKER, [id], &RATES))
         );
         for ((id, disks), (_, configs)) in disks.into_iter().zip(configs) {
             let answers = disks.and_then(|disks| {

@@ -4,13 +4,14 @@
 //! a permanent throttle of the operator. It stays, and so do the rates that go with it.
 
 use crate::balance::snapshot::Snapshot;
-use crate::config_requests::{TOPIC, alter_request, check_configs, config_change, configure_broker};
+use crate::config_requests::{configure_broker, set_or_delete};
 use crate::reassign_partitions::joined;
 use crate::reassign_partitions::throttles::{RATES, REPLICAS};
 use crate::topic_configs::TOPICS_PER_REQUEST;
 use ottla_balance::{Move, PartitionName};
+use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::{Client, To};
+use ottla_client::client::requests::{TOPIC, alter_configs};
 use ottla_types::{NodeId, PartitionId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -112,12 +113,11 @@ async fn set_lists(client: &mut Client, snapshot: &Snapshot, mut lists: Lists<'_
         let sides = (0..2).filter(|&side| current[side] != "*" && current[side] != wanted[side]);
         let values = Vec::from_iter(sides.map(|side| (REPLICAS[side], wanted[side].as_str())));
         if !values.is_empty() {
-            changes.push(config_change(TOPIC, topic, &values));
+            changes.push(set_or_delete(TOPIC, topic, &values));
         }
     }
     for some in changes.chunks(TOPICS_PER_REQUEST) {
-        let request = alter_request(some.to_vec());
-        check_configs(client.ask("incrementalAlterConfigs", To::Anyone, &request).await?)?;
+        client.admin_checked(&alter_configs(some)).await?;
     }
     Ok(changes.len())
 }

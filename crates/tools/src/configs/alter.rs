@@ -6,16 +6,9 @@ use crate::configs::{ConfigsError, quotas, usage_error, users};
 use crate::options::Options;
 use crate::print_line;
 use crate::properties::as_written;
-use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
+use ottla_client::client::{Client, requests};
 use ottla_config::Properties;
-use ottla_messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-};
-
-// Operation codes of the IncrementalAlterConfigs request.
-pub const SET: i8 = 0;
-pub const DELETE: i8 = 1;
 
 /// Changes to the configs of an entity.
 pub struct Changes {
@@ -134,31 +127,14 @@ async fn check_loggers(client: &mut Client, name: &str, changes: &Changes) -> Re
 /// Changes the configs of a topic, a broker or another resource with IncrementalAlterConfigs, so all other configs keep
 /// their values. An empty name means the defaults for all brokers.
 pub async fn alter(client: &mut Client, kind: &str, name: &str, changes: &Changes) -> Result<(), ClientError> {
-    let deleted = changes.deleted.iter().map(|key| AlterableConfig {
-        name: key.as_str().into(),
-        config_operation: DELETE,
-        value: Some("".into()),
-    });
-    let added = changes.added.iter().map(|(key, value)| AlterableConfig {
-        name: key.as_str().into(),
-        config_operation: SET,
-        value: Some(value.as_str().into()),
-    });
-    let request = IncrementalAlterConfigsRequest {
-        resources: vec![AlterConfigsResource {
-            resource_type: number_of(kind),
-            resource_name: name.into(),
-            configs: deleted.chain(added).collect(),
-        }],
-        validate_only: false,
-    };
-    let answer = client
-        .ask("incrementalAlterConfigs", node_to_ask(kind, name), &request)
-        .await?;
-    for resource in answer.responses {
-        ClientError::check(resource.error_code, resource.error_message.as_deref())?;
-    }
-    Ok(())
+    let deleted = changes.deleted.iter().map(|key| (key.as_str(), None));
+    let added = changes
+        .added
+        .iter()
+        .map(|(key, value)| (key.as_str(), Some(value.as_str())));
+    let request = requests::alter_configs([requests::config_change(number_of(kind), name, deleted.chain(added))]);
+    let to = node_to_ask(kind, name);
+    ClientError::check_all(&client.ask("incrementalAlterConfigs", to, &request).await?)
 }
 
 #[cfg(test)]

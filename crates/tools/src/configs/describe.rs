@@ -7,9 +7,9 @@ use crate::topic_configs::source;
 use crate::topics::all_topics;
 use crate::{java_order, print_line};
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::{Client, To};
+use ottla_client::client::{Client, To, requests};
 use ottla_decisions::controller::check_topic_name;
-use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
+use ottla_messages::describe_configs_request::DescribeConfigsRequest;
 use ottla_messages::describe_configs_response::DescribeConfigsResourceResult;
 use ottla_messages::list_config_resources_request::ListConfigResourcesRequest;
 use ottla_types::ErrorCode;
@@ -140,8 +140,7 @@ async fn with_configs(client: &mut Client, kind: &str) -> Result<Vec<String>, Cl
     let request = ListConfigResourcesRequest {
         resource_types: vec![number_of(kind)],
     };
-    let answer = client.ask("listConfigResources", To::Anyone, &request).await?;
-    ClientError::check(answer.error_code, None)?;
+    let answer = client.admin_checked(&request).await?;
     Ok(answer
         .config_resources
         .into_iter()
@@ -165,13 +164,8 @@ pub async fn configs(
     all: bool,
 ) -> Result<Vec<DescribeConfigsResourceResult>, ConfigsError> {
     let request = DescribeConfigsRequest {
-        resources: vec![DescribeConfigsResource {
-            resource_type: number_of(kind),
-            resource_name: name.into(),
-            configuration_keys: None,
-        }],
         include_synonyms: true,
-        include_documentation: false,
+        ..requests::describe_configs(number_of(kind), [name], &[])
     };
     let answer = client.ask("describeConfigs", node_to_ask(kind, name), &request).await?;
     let found = answer.results.into_iter().next().unwrap_or_default();

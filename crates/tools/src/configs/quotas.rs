@@ -7,8 +7,7 @@ use crate::configs::alter::Changes;
 use crate::configs::entities::{CLIENTS, Entities, IPS, USERS};
 use crate::configs::{ConfigsError, usage_error};
 use crate::{java_order, print_line};
-use ottla_client::client::failure::ClientError;
-use ottla_client::client::{Client, To};
+use ottla_client::client::Client;
 use ottla_config::value::java_double;
 use ottla_messages::alter_client_quotas_request as asked;
 use ottla_messages::alter_client_quotas_request::{AlterClientQuotasRequest, OpData};
@@ -81,8 +80,7 @@ pub async fn find(client: &mut Client, entities: &Entities) -> Result<Vec<EntryD
         components: components.collect(),
         strict: true,
     };
-    let answer = client.ask("describeClientQuotas", To::Anyone, &request).await?;
-    ClientError::check(answer.error_code, answer.error_message.as_deref())?;
+    let answer = client.admin_checked(&request).await?;
     Ok(answer.entries.unwrap_or_default())
 }
 
@@ -145,9 +143,6 @@ pub async fn alter(client: &mut Client, entities: &Entities, changes: &Changes) 
         }],
         validate_only: false,
     };
-    let answer = client.ask("alterClientQuotas", To::Anyone, &request).await?;
-    for entry in answer.entries {
-        ClientError::check(entry.error_code, entry.error_message.as_deref())?;
-    }
+    client.admin_checked(&request).await?;
     Ok(())
 }

@@ -1,17 +1,14 @@
 //! Describes consumer groups, both of the classic protocol and of the consumer protocol (KIP-848).
 
 use crate::consumer_groups::PROTOCOL_TYPES;
-use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
+use ottla_client::client::responses::classic_assignment;
+use ottla_client::client::{Client, requests};
 use ottla_messages::consumer_group_describe_request::ConsumerGroupDescribeRequest;
-use ottla_messages::consumer_group_describe_response::ConsumerGroupDescribeResponse;
-use ottla_messages::consumer_protocol_assignment::ConsumerProtocolAssignment;
-use ottla_messages::describe_groups_request::DescribeGroupsRequest;
-use ottla_messages::describe_groups_response::{DescribeGroupsResponse, DescribedGroup, DescribedGroupMember};
-use ottla_messages::wire::Reader;
-use ottla_messages::{Message, consumer_group_describe_response as described};
+use ottla_messages::consumer_group_describe_response as described;
+use ottla_messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use ottla_types::ErrorCode;
 use std::collections::BTreeSet;
 
@@ -65,12 +62,8 @@ pub async fn describe(client: &mut Client, id: &str) -> Result<Group, DescribeGr
         group_ids: vec![id.into()],
         include_authorized_operations: false,
     };
-    let last = ConsumerGroupDescribeRequest::LAST_VERSION;
-    let code = |answer: &ConsumerGroupDescribeResponse| answer.groups.first().map_or(0, |group| group.error_code);
     let of = CoordinatorKey::Group(id);
-    let answer = client
-        .ask_coordinator(last, "describeConsumerGroups", of, &request, code)
-        .await;
+    let answer = client.ask_coordinator("describeConsumerGroups", of, &request).await;
     let group = match answer {
         Ok(answer) => answer.groups.into_iter().next(),
         Err(failure) if failure.code == ErrorCode::UnsupportedVersion => None,
@@ -126,16 +119,9 @@ fn partitions(assignment: &described::Assignment) -> BTreeSet<TopicPartition> {
 
 /// Describes a group with DescribeGroups. If that fails, `told` replaces its error message.
 async fn describe_classic(client: &mut Client, id: &str, told: Option<&str>) -> Result<Group, DescribeGroupError> {
-    let request = DescribeGroupsRequest {
-        groups: vec![id.into()],
-        ..DescribeGroupsRequest::default()
-    };
-    let last = DescribeGroupsRequest::LAST_VERSION;
-    let code = |answer: &DescribeGroupsResponse| answer.groups.first().map_or(0, |group| group.error_code);
+    let request = requests::describe_group(id);
     let of = CoordinatorKey::Group(id);
-    let answer = client
-        .ask_coordinator(last, "describeConsumerGroups", of, &request, code)
-        .await?;
+    let answer = client.ask_coordinator("describeConsumerGroups", of, &request).await?;
     let group = answer.groups.into_iter().next().unwrap_or_default();
     ClientError::check(group.error_code, told.or(group.error_message.as_deref()))?;
     if !PROTOCOL_TYPES.contains(&group.protocol_type.as_str()) {
@@ -169,20 +155,13 @@ fn classic(group: DescribedGroup) -> Group {
     }
 }
 
-/// Decodes the assignment of a classic member. Its version is skipped, because all versions begin with the fields of
-/// version 0. An assignment that cannot be decoded counts as empty.
 fn assigned(member: &DescribedGroupMember) -> BTreeSet<TopicPartition> {
-    let mut reader = Reader::new(member.member_assignment.clone());
-    let assignment = reader
-        .i16()
-        .and_then(|_| ConsumerProtocolAssignment::decode(&mut reader, 0));
-    let topics = assignment
-        .map(|assignment| assignment.assigned_partitions)
-        .unwrap_or_default();
-    let partitions = topics.into_iter().flat_map(|topic| {
-        let name = topic.topic;
-        let partitions = topic.partitions.into_iter();
-        partitions.map(move |index| TopicPartition::new(name.as_str(), index))
+    let topics = classic_assignment(member);
+    let partitions = topics.iter().flat_map(|topic| {
+        topic
+            .partitions
+            .iter()
+            .map(|index| TopicPartition::new(topic.topic.as_str(), *index))
     });
     partitions.collect()
 }

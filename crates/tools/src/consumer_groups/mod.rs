@@ -13,10 +13,11 @@ mod reset;
 pub use crate::consumer_groups::arguments::USAGE;
 use crate::exit::ToolExit;
 use crate::group_offsets::{OffsetsError, error};
+use crate::group_tool::connect;
 use crate::groups::type_of;
 use crate::options::Options;
 use crate::output::Output;
-use crate::{admin, java_exceptions, java_order, missing_config, output, print_error, print_line};
+use crate::{java_exceptions, java_order, output, print_line};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_decisions::group::consumer::Pattern;
@@ -54,15 +55,7 @@ async fn act(options: &Options, format: Output) -> Result<(), ToolExit> {
         });
         return Ok(());
     }
-    if let Some(file) = missing_config(options)? {
-        return Err(failed(format_args!("java.nio.file.NoSuchFileException: {file}")));
-    }
-    let mut client = admin(options).map_err(|ended| {
-        let text = ended.into_text();
-        let (text, reason) = text.split_once('\n').unwrap_or((&text, ""));
-        print_error(reason);
-        failed(text)
-    })?;
+    let mut client = connect(options, failed)?;
     let timeout = options.parsed("timeout").map_err(|ended| failed(ended.into_text()))?;
     client.set_timeout(Duration::from_millis(timeout.unwrap_or(30_000)));
     if options.has("list") {

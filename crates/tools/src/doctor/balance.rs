@@ -1,11 +1,11 @@
 //! Checks for what `ottla balance` mends: empty brokers, replicas that share a rack, and leftover throttles.
 
-use crate::config_requests::{BROKER, TOPIC, config_request};
 use crate::doctor::cluster::{Brokers, Cluster};
 use crate::doctor::report::{Finding, require_rights};
 use crate::reassign_partitions::throttles::{RATES, REPLICAS, own_rate};
 use crate::topic_configs::TOPICS_PER_REQUEST;
 use ottla_client::client::failure::ClientError;
+use ottla_client::client::requests::{BROKER, TOPIC, describe_configs};
 use ottla_messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,7 +61,7 @@ async fn leftover_throttles(cluster: &Cluster, brokers: &Brokers) -> Result<Vec<
     }
     let (mut found, mut has_permanent) = (Vec::new(), false);
     for topics in cluster.metadata.topics.chunks(TOPICS_PER_REQUEST) {
-        let request = config_request(TOPIC, topics.iter().flat_map(|topic| &topic.name), &REPLICAS);
+        let request = describe_configs(TOPIC, topics.iter().flat_map(|topic| &topic.name), &REPLICAS);
         for result in cluster.ask(&request).await?.results {
             require_rights(result.error_code)?;
             let lists = || result.configs.iter().flat_map(|config| &config.value);
@@ -72,7 +72,7 @@ async fn leftover_throttles(cluster: &Cluster, brokers: &Brokers) -> Result<Vec<
         }
     }
     for (id, answer) in cluster
-        .ask_each(brokers, |id| config_request(BROKER, [id], &RATES))
+        .ask_each(brokers, |id| describe_configs(BROKER, [id], &RATES))
         .await
     {
         if !has_permanent && answer.is_ok_and(|answer| answer.results.first().and_then(own_rate).is_some()) {

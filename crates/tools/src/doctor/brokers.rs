@@ -1,8 +1,8 @@
 //! Checks that no broker is fenced, and that each one answers at its advertised address.
 
-use crate::config_requests::{BROKER, config_request};
 use crate::doctor::cluster::{Brokers, Cluster, host_and_port};
 use crate::doctor::report::Finding;
+use ottla_client::client::requests::{BROKER, describe_configs};
 use ottla_messages::describe_cluster_request::DescribeClusterRequest;
 use ottla_types::{ErrorCode, NodeId};
 use std::collections::BTreeSet;
@@ -16,7 +16,7 @@ pub async fn check(cluster: &Cluster) -> (Brokers, Vec<Finding>) {
     let (registered, answers, configs) = tokio::join!(
         cluster.ask(&request),
         cluster.ask_each(&cluster.brokers, |_| DescribeClusterRequest::default()),
-        cluster.ask_each(&cluster.brokers, |id| config_request(BROKER, [id], &["node.id"]))
+        cluster.ask_each(&cluster.brokers, |id| describe_configs(BROKER, [id], &["node.id"]))
     );
     let mut unreachable = Finding::error(
         "unreachable advertised addresses",

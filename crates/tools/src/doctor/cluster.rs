@@ -4,11 +4,11 @@ use crate::doctor::report::require_rights;
 use crate::shell_word;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::settings::ClientSettings;
-use ottla_client::client::{ask_each, ask_once};
+use ottla_client::client::{ask_each, ask_once, requests};
 use ottla_config::voters::Address;
 use ottla_messages::Request;
 use ottla_messages::describe_configs_response::DescribeConfigsResult;
-use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use ottla_messages::metadata_request::MetadataRequest;
 use ottla_messages::metadata_response::{MetadataResponse, MetadataResponsePartition};
 use ottla_system::Tasks;
 use ottla_types::NodeId;
@@ -82,16 +82,7 @@ impl Cluster {
     /// Fails unless the user may describe the transaction coordinators' topic. The metadata silently leaves out
     /// forbidden topics, and a user who may see this one usually sees all.
     pub async fn require_all_topics(&self) -> Result<(), ClientError> {
-        let topic = MetadataRequestTopic {
-            name: Some(TRANSACTION_TOPIC.into()),
-            ..MetadataRequestTopic::default()
-        };
-        let request = MetadataRequest {
-            topics: Some(vec![topic]),
-            allow_auto_topic_creation: false,
-            ..MetadataRequest::default()
-        };
-        let answer = self.ask(&request).await?;
+        let answer = self.ask(&requests::metadata([TRANSACTION_TOPIC])).await?;
         answer
             .topics
             .iter()
@@ -143,7 +134,7 @@ pub fn host_and_port(Address { host, port }: &Address) -> String {
     }
 }
 
-/// The number that `config_request` has asked for. `None` if it is not set.
+/// The number that `describe_configs` has asked for. `None` if it is not set.
 pub fn config_value(result: &DescribeConfigsResult) -> Result<Option<i64>, ClientError> {
     ClientError::check(result.error_code, None)?;
     let value = result

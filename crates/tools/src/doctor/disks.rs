@@ -1,12 +1,11 @@
 //! Checks that all log dirs are online, have free space, and keep up. `integrity.rs` and `tiers.rs` examine the same responses.
 
-use crate::config_requests::{BROKER, config_request};
 use crate::doctor::cluster::{Brokers, Cluster, config_value};
 use crate::doctor::report::Finding;
 use crate::doctor::{integrity, tiers};
 use ottla_client::client::failure::ClientError;
+use ottla_client::client::requests::{BROKER, describe_configs, describe_disks};
 use ottla_config::reserve::{RESERVED_BYTES, default_reserve};
-use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
 use ottla_messages::describe_log_dirs_response::DiskSaturation;
 
 /// A disk on which producers were stopped stays close to its reserve, on either side of it.
@@ -14,11 +13,8 @@ const MARGIN: i64 = 256 << 10;
 
 pub async fn check(cluster: &Cluster, brokers: &Brokers, min_free_percent: u32) -> Vec<Finding> {
     let (answers, configs) = tokio::join!(
-        cluster.ask_each(brokers, |_| DescribeLogDirsRequest {
-            topics: Some(Vec::new()),
-            ottla_include_integrity: true,
-        }),
-        cluster.ask_each(brokers, |id| config_request(BROKER, [id], &[RESERVED_BYTES]))
+        cluster.ask_each(brokers, |_| describe_disks(false)),
+        cluster.ask_each(brokers, |id| describe_configs(BROKER, [id], &[RESERVED_BYTES]))
     );
     let answered = answers
         .iter()

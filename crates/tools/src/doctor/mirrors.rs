@@ -1,10 +1,10 @@
 //! Finds the topics that are read-only because they are being mirrored or restored.
 
-use crate::config_requests::{TOPIC, config_request};
 use crate::doctor::cluster::Cluster;
 use crate::doctor::report::{Finding, Severity, require_rights};
 use crate::topic_configs::TOPICS_PER_REQUEST;
 use ottla_client::client::failure::ClientError;
+use ottla_client::client::requests::{TOPIC, describe_configs};
 use ottla_config::mirror::{PROMOTING, SOURCE};
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ pub async fn check(cluster: &Cluster) -> Vec<Finding> {
 pub async fn sources(cluster: &Cluster, topics: Vec<&str>) -> Result<BTreeMap<String, String>, ClientError> {
     let mut sources = BTreeMap::new();
     for topics in topics.chunks(TOPICS_PER_REQUEST) {
-        for result in cluster.ask(&config_request(TOPIC, topics, &[SOURCE])).await?.results {
+        for result in cluster.ask(&describe_configs(TOPIC, topics, &[SOURCE])).await?.results {
             require_rights(result.error_code)?;
             let source = result.configs.into_iter().find_map(|config| config.value);
             sources.extend(source.map(|source| (result.resource_name.into(), source.into())));

@@ -1,11 +1,11 @@
 //! Checks that each partition has a leader, and that its replicas are in sync.
 
-use crate::config_requests::{TOPIC, config_request};
 use crate::doctor::cluster::{Cluster, config_value};
 use crate::doctor::report::Finding;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
-use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
+use ottla_client::client::requests::{TOPIC, describe_configs, describe_disks};
+use ottla_client::client::responses::ByPartition;
 use ottla_messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
 use ottla_types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,7 +68,7 @@ pub async fn check(cluster: &Cluster) -> Vec<Finding> {
 
 async fn min_isr(cluster: &Cluster, topics: BTreeSet<&str>) -> Result<BTreeMap<String, i64>, ClientError> {
     let answer = cluster
-        .ask(&config_request(TOPIC, topics, &["min.insync.replicas"]))
+        .ask(&describe_configs(TOPIC, topics, &["min.insync.replicas"]))
         .await?;
     let results = answer.results.iter();
     results
@@ -86,11 +86,7 @@ async fn leaders_that_keep_min_isr(
         .filter(|(topic, partition)| adding.contains_key(&TopicPartition::new(*topic, partition.partition_index)));
     let leaders = moving.filter_map(|(_, partition)| cluster.brokers.get_key_value(&partition.leader_id));
     let leaders = leaders.map(|(id, address)| (*id, address.clone())).collect();
-    let request = |_| DescribeLogDirsRequest {
-        topics: Some(Vec::new()),
-        ottla_include_integrity: true,
-    };
-    let answers = cluster.ask_each(&leaders, request).await.into_iter();
+    let answers = cluster.ask_each(&leaders, |_| describe_disks(false)).await.into_iter();
     answers
         .filter_map(|(id, answer)| answer.ok()?.ottla_moves_keep_min_isr.then_some(id))
         .collect()
@@ -99,12 +95,6 @@ async fn leaders_that_keep_min_isr(
 /// The replicas that reassignments are still copying. If this request fails, the check of the quorum says why.
 async fn adding_replicas(cluster: &Cluster) -> BTreeMap<TopicPartition, Vec<NodeId>> {
     let answer = cluster.ask(&ListPartitionReassignmentsRequest::default()).await;
-    let mut adding = BTreeMap::new();
-    for topic in answer.unwrap_or_default().topics {
-        for partition in topic.partitions {
-            let name = TopicPartition::new(topic.name.as_str(), partition.partition_index);
-            adding.insert(name, partition.adding_replicas);
-        }
-    }
-    adding
+    let moves = answer.unwrap_or_default().by_partition();
+    moves.map(|(name, moving)| (name, moving.adding_replicas)).collect()
 }

@@ -8,8 +8,9 @@ use crate::doctor::mirrors;
 use crate::doctor::report::{Finding, require_rights};
 use crate::shell_word;
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::partitions::TopicPartition;
-use ottla_messages::describe_producers_request::{DescribeProducersRequest, TopicRequest};
+use ottla_client::client::partitions::{TopicPartition, leaders_in};
+use ottla_client::client::requests;
+use ottla_client::client::responses::ByPartition;
 use ottla_messages::describe_transactions_request::DescribeTransactionsRequest;
 use ottla_messages::list_transactions_request::ListTransactionsRequest;
 use ottla_records::restored::FIRST_RESTORED_PRODUCER_ID;
@@ -69,27 +70,17 @@ async fn hanging(cluster: &Cluster, brokers: &Brokers) -> Result<OpenTransaction
 /// Asks each broker about the partitions that it leads.
 async fn open(cluster: &Cluster, brokers: &Brokers) -> Result<OpenTransactions, ClientError> {
     let request = |id: NodeId| {
-        let topics = cluster.metadata.topics.iter().map(|topic| {
-            let led = topic.partitions.iter().filter(|partition| partition.leader_id == id);
-            TopicRequest {
-                name: topic.name.clone().unwrap_or_default(),
-                partition_indexes: led.map(|partition| partition.partition_index).collect(),
-            }
-        });
-        let topics = topics.filter(|topic| !topic.partition_indexes.is_empty()).collect();
-        DescribeProducersRequest { topics }
+        let led = leaders_in(&cluster.metadata.topics).filter(|(_, leader)| *leader == Some(id));
+        requests::describe_producers(&Vec::from_iter(led.map(|(partition, _)| partition)))
     };
     let mut open = OpenTransactions::new();
     for (_, answer) in cluster.ask_each(brokers, request).await {
-        for topic in answer?.topics {
-            for partition in topic.partitions {
-                // Other errors are normal for a partition that was just created, moved or deleted.
-                require_rights(partition.error_code)?;
-                let producers = partition.active_producers.iter();
-                for producer in producers.filter(|producer| producer.current_txn_start_offset >= 0) {
-                    let name = TopicPartition::new(topic.name.as_str(), partition.partition_index);
-                    open.insert((name, producer.producer_id), producer.current_txn_start_offset);
-                }
+        for (name, partition) in answer?.by_partition() {
+            // Other errors are normal for a partition that was just created, moved or deleted.
+            require_rights(partition.error_code)?;
+            let producers = partition.active_producers.iter();
+            for producer in producers.filter(|producer| producer.current_txn_start_offset >= 0) {
+                open.insert((name.clone(), producer.producer_id), producer.current_txn_start_offset);
             }
         }
     }

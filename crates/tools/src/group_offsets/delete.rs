@@ -9,14 +9,12 @@ use crate::{java_exceptions, print_line};
 use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::partitions::{TopicPartition, by_topic};
+use ottla_client::client::partitions::{TopicPartition, indexes_by_topic};
 use ottla_messages::Message;
 use ottla_messages::delete_groups_request::DeleteGroupsRequest;
-use ottla_messages::delete_groups_response::DeleteGroupsResponse;
 use ottla_messages::offset_delete_request::{
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
-use ottla_messages::offset_delete_response::OffsetDeleteResponse;
 use ottla_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,13 +23,9 @@ pub async fn group(client: &mut Client, id: &str) -> Result<(), ClientError> {
     let request = DeleteGroupsRequest {
         groups_names: vec![id.into()],
     };
-    let last = DeleteGroupsRequest::LAST_VERSION;
-    let code = |answer: &DeleteGroupsResponse| answer.results.first().map_or(0, |group| group.error_code);
     let of = CoordinatorKey::Group(id);
-    let answer = client
-        .ask_coordinator(last, "deleteConsumerGroups", of, &request, code)
-        .await?;
-    ClientError::check(code(&answer), None)
+    let answer = client.ask_coordinator("deleteConsumerGroups", of, &request).await?;
+    ClientError::check(answer.first_error().unwrap_or(0), None)
 }
 
 /// Result for each partition. If a topic cannot be looked up, its partition is `None`.
@@ -111,24 +105,17 @@ async fn delete_offsets(
     partitions: &BTreeSet<TopicPartition>,
     outcomes: &mut Outcomes,
 ) -> Option<ClientError> {
-    let pairs = partitions.iter().map(|partition| (partition, ()));
-    let topics = by_topic(pairs)
-        .into_iter()
-        .map(|(name, partitions)| OffsetDeleteRequestTopic {
-            name: name.into(),
-            partitions: partitions
-                .into_iter()
-                .map(|(partition_index, ())| OffsetDeleteRequestPartition { partition_index })
-                .collect(),
-        });
+    let partition = |partition_index| OffsetDeleteRequestPartition { partition_index };
+    let topics = indexes_by_topic(partitions).map(|(name, indexes)| OffsetDeleteRequestTopic {
+        name,
+        partitions: indexes.into_iter().map(partition).collect(),
+    });
     let request = OffsetDeleteRequest {
         group_id: group.into(),
         topics: topics.collect(),
     };
-    let last = OffsetDeleteRequest::LAST_VERSION;
-    let code = |answer: &OffsetDeleteResponse| answer.error_code;
     let of = CoordinatorKey::Group(group);
-    let answer = client.ask_coordinator(last, "offsetDelete", of, &request, code).await;
+    let answer = client.ask_coordinator("offsetDelete", of, &request).await;
     // An error for the whole group counts as the result of every partition.
     let answer = answer.and_then(|answer| ClientError::check(answer.error_code, None).map(|()| answer));
     let key = |topic: &str, index| (topic.to_owned(), Some(index));

@@ -7,12 +7,12 @@ use crate::print_line;
 use crate::reassign_partitions::plan::{Assignment, Dirs};
 use crate::reassign_partitions::{ReassignmentError, Replica, joined, plural};
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::partitions::{TopicPartition, by_topic};
-use ottla_client::client::{Client, To};
+use ottla_client::client::partitions::{TopicPartition, indexes_by_topic};
+use ottla_client::client::responses::ByPartition;
+use ottla_client::client::{Client, To, requests};
 use ottla_messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
-use ottla_messages::describe_log_dirs_request::{DescribableLogDirTopic, DescribeLogDirsRequest};
 use ottla_system::Instant;
 use ottla_types::{ErrorCode, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,29 +47,18 @@ pub async fn places(
     let brokers: BTreeSet<NodeId> = places.keys().map(|replica| replica.broker).collect();
     for broker in brokers {
         let own = places.keys().filter(|replica| replica.broker == broker);
-        let topics = by_topic(own.map(|replica| (&replica.partition, ())));
-        let topics = topics.into_iter().map(|(topic, partitions)| DescribableLogDirTopic {
-            topic: topic.into(),
-            partitions: partitions.into_iter().map(|(index, ())| index).collect(),
-        });
-        let request = DescribeLogDirsRequest {
-            ottla_include_integrity: false,
-            topics: Some(topics.collect()),
-        };
+        let request = requests::describe_log_dirs(own.map(|replica| &replica.partition));
         let answer = client.ask("describeReplicaLogDirs", To::Node(broker), &request).await?;
         ClientError::check(answer.error_code, None)?;
-        for dir in answer.results.iter().filter(|dir| dir.error_code == 0) {
-            for topic in &dir.topics {
-                for found in &topic.partitions {
-                    let partition = TopicPartition::new(topic.name.as_str(), found.partition_index);
-                    let place = places.entry(Replica { broker, partition }).or_default();
-                    let path = Some(dir.log_dir.to_string());
-                    let size = u64::try_from(found.partition_size).unwrap_or(0);
-                    if found.is_future_key {
-                        (place.future, place.future_size) = (path, size)
-                    } else {
-                        (place.current, place.size) = (path, size)
-                    }
+        for dir in answer.results.into_iter().filter(|dir| dir.error_code == 0) {
+            let path = Some(dir.log_dir.to_string());
+            for (partition, found) in dir.by_partition() {
+                let place = places.entry(Replica { broker, partition }).or_default();
+                let size = u64::try_from(found.partition_size).unwrap_or(0);
+                if found.is_future_key {
+                    (place.future, place.future_size) = (path.clone(), size)
+                } else {
+                    (place.current, place.size) = (path.clone(), size)
                 }
             }
         }
@@ -133,11 +122,8 @@ async fn start(client: &mut Client, wanted: &Dirs) -> Result<BTreeSet<Replica>, 
             dirs.entry(dir).or_default().push(&replica.partition);
         }
         let dirs = dirs.into_iter().map(|(path, partitions)| {
-            let topics = by_topic(partitions.into_iter().map(|partition| (partition, ())));
-            let topics = topics.into_iter().map(|(name, partitions)| AlterReplicaLogDirTopic {
-                name: name.into(),
-                partitions: partitions.into_iter().map(|(index, ())| index).collect(),
-            });
+            let topics =
+                indexes_by_topic(partitions).map(|(name, partitions)| AlterReplicaLogDirTopic { name, partitions });
             AlterReplicaLogDir {
                 path: path.into(),
                 topics: topics.collect(),
@@ -145,18 +131,15 @@ async fn start(client: &mut Client, wanted: &Dirs) -> Result<BTreeSet<Replica>, 
         });
         let request = AlterReplicaLogDirsRequest { dirs: dirs.collect() };
         let answer = client.ask("alterReplicaLogDirs", To::Node(broker), &request).await?;
-        for topic in answer.results {
-            for result in topic.partitions {
-                let partition = TopicPartition::new(topic.topic_name.as_str(), result.partition_index);
-                let replica = Replica { broker, partition };
-                match ErrorCode::from_code(result.error_code) {
-                    ErrorCode::None => {
-                        started.insert(replica);
-                    }
-                    // The replica is not on this broker yet. The caller tries again.
-                    ErrorCode::ReplicaNotAvailable => {}
-                    _ => return Err(ReassignmentError::Error(format!("Failed to alter dir for {replica}"))),
+        for (partition, result) in answer.by_partition() {
+            let replica = Replica { broker, partition };
+            match ErrorCode::from_code(result.error_code) {
+                ErrorCode::None => {
+                    started.insert(replica);
                 }
+                // The replica is not on this broker yet. The caller tries again.
+                ErrorCode::ReplicaNotAvailable => {}
+                _ => return Err(ReassignmentError::Error(format!("Failed to alter dir for {replica}"))),
             }
         }
     }

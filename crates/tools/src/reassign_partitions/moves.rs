@@ -2,9 +2,10 @@
 
 use crate::reassign_partitions::joined;
 use crate::reassign_partitions::plan::Assignment;
+use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{TopicPartition, by_topic};
-use ottla_client::client::{Client, To};
+use ottla_client::client::responses::ByPartition;
 use ottla_messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
@@ -19,14 +20,7 @@ pub type Moves = BTreeMap<TopicPartition, OngoingPartitionReassignment>;
 /// Fetches all reassignments that are under way.
 pub async fn current(client: &mut Client) -> Result<Moves, ClientError> {
     let all = ListPartitionReassignmentsRequest::default();
-    let answer = client.ask("listPartitionReassignments", To::Anyone, &all).await?;
-    ClientError::check(answer.error_code, answer.error_message.as_deref())?;
-    let topics = answer.topics.into_iter().flat_map(|topic| {
-        let name = topic.name;
-        let partitions = topic.partitions.into_iter();
-        partitions.map(move |partition| (TopicPartition::new(name.as_str(), partition.partition_index), partition))
-    });
-    Ok(topics.collect())
+    Ok(client.admin_checked(&all).await?.by_partition().collect())
 }
 
 /// Returns the text of `--list`.
@@ -98,20 +92,15 @@ pub async fn alter(
         topics: topics.collect(),
         ..AlterPartitionReassignmentsRequest::default()
     };
-    let answer = client.ask("alterPartitionReassignments", To::Anyone, &request).await?;
+    let answer = client.admin(&request).await?;
     let whole = ClientError::check(answer.error_code, answer.error_message.as_deref());
     let mut refused = BTreeMap::new();
     if let Err(failure) = whole {
         refused.extend(wanted.keys().map(|partition| (partition.clone(), failure.clone())));
     }
-    for topic in answer.responses {
-        for partition in topic.partitions {
-            if let Err(failure) = ClientError::check(partition.error_code, partition.error_message.as_deref()) {
-                refused.insert(
-                    TopicPartition::new(topic.name.as_str(), partition.partition_index),
-                    failure,
-                );
-            }
+    for (partition, result) in answer.by_partition() {
+        if let Err(failure) = ClientError::check(result.error_code, result.error_message.as_deref()) {
+            refused.insert(partition, failure);
         }
     }
     Ok(refused)

@@ -1,14 +1,13 @@
 //! Creates the topic, or checks that an existing one would keep the records.
 
-use crate::config_requests::{self, TOPIC, alter_request, config_change};
+use crate::config_requests::set_or_delete;
 use crate::exit::ToolExit;
 use crate::{print_line, topic_configs};
 use clap::ArgMatches;
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::{Client, To};
+use ottla_client::client::requests::{TOPIC, alter_configs};
+use ottla_client::client::{Client, requests};
 use ottla_config::mirror::{RESTORE, SOURCE};
-use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
-use ottla_messages::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
 use ottla_messages::metadata_response::MetadataResponseTopic;
 use ottla_types::{ErrorCode, Uuid};
 use std::collections::BTreeMap;
@@ -38,12 +37,9 @@ pub async fn find(client: &mut Client, name: &str) -> Result<Option<MetadataResp
 
 /// Without this right, the topic could not be made writable at the end.
 pub async fn check_may_alter(client: &mut Client, name: &str) -> Result<(), ToolExit> {
-    let request = IncrementalAlterConfigsRequest {
-        validate_only: true,
-        ..alter_request(vec![config_change(TOPIC, name, &[])])
-    };
-    let answer = client.ask("incrementalAlterConfigs", To::Anyone, &request).await?;
-    if config_requests::check_configs(answer).is_err_and(|failure| failure.is_denied()) {
+    let mut request = alter_configs([set_or_delete(TOPIC, name, &[])]);
+    request.validate_only = true;
+    if ClientError::check_all(&client.admin(&request).await?).is_err_and(|failure| failure.is_denied()) {
         let message = format!("A restore needs the permission AlterConfigs on the topic {name}.");
         return Err(ToolExit::failed(message));
     }
@@ -57,11 +53,10 @@ pub async fn create(
     partitions: i32,
     options: &ArgMatches,
 ) -> Result<Uuid, ClientError> {
-    let topic = CreatableTopic {
-        name: name.into(),
-        num_partitions: partitions,
-        replication_factor: options.get_one("replication-factor").copied().unwrap_or(-1),
-        ..CreatableTopic::default()
+    let factor = options.get_one("replication-factor").copied().unwrap_or(-1);
+    let topic = |configs: &Configs| {
+        let configs = configs.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+        requests::new_topic(name, partitions, factor, configs.chain([(SOURCE, RESTORE)]))
     };
     let plain = wanted_configs(options);
     let local_ms = LOCAL_RETENTION_MS.min(plain["retention.ms"].parse().unwrap_or(u64::MAX));
@@ -71,16 +66,16 @@ pub async fn create(
             .entry("local.retention.ms".into())
             .or_insert(local_ms.to_string());
     }
-    let id = match create_with(client, topic.clone(), &configs).await {
+    let id = match client.create_topic(topic(&configs)).await {
         Err(failure) if failure.code == ErrorCode::InvalidConfig => {
             configs = plain;
-            let id = create_with(client, topic, &configs).await?;
+            let id = client.create_topic(topic(&configs)).await?.topic_id;
             print_line(format!(
                 "The topic is not tiered, so it must fit on the brokers' disks. {failure}"
             ));
             id
         }
-        created => created?,
+        created => created?.topic_id,
     };
     let listed = Vec::from_iter(configs.iter().map(|(key, value)| format!("{key}={value}")));
     print_line(format!(
@@ -93,25 +88,6 @@ pub async fn create(
         );
     }
     Ok(id)
-}
-
-async fn create_with(client: &mut Client, mut topic: CreatableTopic, configs: &Configs) -> Result<Uuid, ClientError> {
-    let configs = configs.iter().map(|(key, value)| (key.as_str(), value.as_str()));
-    topic.configs.extend(
-        configs
-            .chain([(SOURCE, RESTORE)])
-            .map(|(key, value)| CreatableTopicConfig {
-                name: key.into(),
-                value: Some(value.into()),
-            }),
-    );
-    let request = CreateTopicsRequest {
-        topics: vec![topic],
-        ..CreateTopicsRequest::default()
-    };
-    let answer = client.ask("createTopics", To::Anyone, &request).await?;
-    let topic = answer.topics.first().ok_or_else(ClientError::lost)?;
-    ClientError::check(topic.error_code, topic.error_message.as_deref()).map(|()| topic.topic_id)
 }
 
 /// Returns the topic's mirror source.

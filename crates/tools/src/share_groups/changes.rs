@@ -11,14 +11,12 @@ use crate::share_groups::arguments::ADDED_SCENARIOS;
 use crate::share_groups::{TOOL, described, failed, start_offsets};
 use crate::table::widest;
 use crate::{java_exceptions, java_order, print_line};
-use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::offsets::check_altered;
-use ottla_client::client::partitions::{TopicPartition, by_topic};
-use ottla_messages::alter_share_group_offsets_request::{
-    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
-};
+use ottla_client::client::partitions::TopicPartition;
+use ottla_client::client::responses::ByPartition;
+use ottla_client::client::{Client, requests};
 use ottla_messages::alter_share_group_offsets_response::AlterShareGroupOffsetsResponse;
 use ottla_messages::delete_share_group_offsets_request::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequestTopic,
@@ -143,31 +141,15 @@ fn refused(failure: ClientError) -> ToolExit {
 
 /// Stores start offsets. The error names the partitions that were refused.
 async fn alter(client: &mut Client, id: &str, offsets: &Offsets) -> Result<(), ClientError> {
-    let partition = |(partition_index, offset): (i32, &i64)| AlterShareGroupOffsetsRequestPartition {
-        partition_index,
-        start_offset: *offset,
-    };
-    let topics = by_topic(offsets).into_iter();
-    let topics = topics.map(|(name, partitions)| AlterShareGroupOffsetsRequestTopic {
-        topic_name: name.into(),
-        partitions: partitions.into_iter().map(partition).collect(),
-    });
-    let request = AlterShareGroupOffsetsRequest {
-        group_id: id.into(),
-        topics: topics.collect(),
-    };
+    let request = requests::alter_share_group_offsets(id, offsets);
     let code = |answer: &AlterShareGroupOffsetsResponse| answer.error_code;
-    let answer = client.ask_coordinator(0, "alterShareGroupOffsets", CoordinatorKey::Group(id), &request, code);
+    let answer = client.ask_coordinator_up_to(0, "alterShareGroupOffsets", CoordinatorKey::Group(id), &request, code);
     let answer = answer.await?;
     let mut codes: BTreeMap<TopicPartition, i16> = offsets.keys().map(|key| (key.clone(), answer.error_code)).collect();
-    for topic in &answer.responses {
-        for result in topic.partitions.iter().filter(|result| result.error_code != 0) {
-            codes.insert(
-                TopicPartition::new(topic.topic_name.as_str(), result.partition_index),
-                result.error_code,
-            );
-        }
-    }
+    let own = answer
+        .by_partition()
+        .map(|(partition, result)| (partition, result.error_code));
+    codes.extend(own.filter(|(_, code)| *code != 0));
     let mut refused: Vec<(TopicPartition, i16)> = codes.into_iter().filter(|(_, code)| *code != 0).collect();
     java_order::sort_partitions(&mut refused, |(partition, _)| partition);
     check_altered(&refused)
@@ -222,7 +204,7 @@ async fn delete_topics(
         topics: topics.iter().map(topic).collect(),
     };
     let code = |answer: &DeleteShareGroupOffsetsResponse| answer.error_code;
-    let answer = client.ask_coordinator(0, "deleteShareGroupOffsets", CoordinatorKey::Group(id), &request, code);
+    let answer = client.ask_coordinator_up_to(0, "deleteShareGroupOffsets", CoordinatorKey::Group(id), &request, code);
     let answer = answer.await?;
     ClientError::check(answer.error_code, answer.error_message.as_deref())?;
     Ok(answer)

@@ -1,12 +1,12 @@
 //! `kafka-share-groups --describe`: prints the offsets, members or state of groups.
 
 use crate::exit::ToolExit;
+use crate::group_tool::coordinator;
 use crate::options::Options;
 use crate::share_groups::{DESCRIBE_CALL, TOOL, described, failed, start_offsets};
 use crate::table::widest;
 use crate::{java_exceptions, print_error, print_line};
 use ottla_client::client::Client;
-use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::ClientError;
 use ottla_messages::share_group_describe_response::{DescribedGroup, Member};
 use std::collections::BTreeMap;
@@ -75,11 +75,8 @@ async fn show_offsets(client: &mut Client, id: &str, verbose: bool) -> Result<()
 
 async fn show_state(client: &mut Client, group: &DescribedGroup, verbose: bool) -> Result<(), ClientError> {
     let id = group.group_id.as_str();
-    let node = client.coordinator(DESCRIBE_CALL, CoordinatorKey::Group(id)).await?;
-    let brokers = client.brokers("listNodes").await?;
-    let address = brokers.iter().find(|(broker, _)| *broker == node);
-    let address = address.map(|(_, address)| format!("{}:{}", address.host, address.port));
-    let coordinator = format!("{}  ({node})", address.unwrap_or_default());
+    let (node, address) = coordinator(client, DESCRIBE_CALL, id).await?;
+    let coordinator = format!("{address}  ({node})");
     let ids = widest([id]);
     let coordinators = coordinator.chars().count().max(25);
     let line = |[id, coordinator, state, epoch, target, members]: [&str; 6]| {

@@ -11,19 +11,18 @@ use crate::group_offsets::error;
 use crate::group_tool::GroupTool;
 use crate::options::Options;
 pub use crate::share_groups::arguments::USAGE;
-use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
+use ottla_client::client::responses::ByPartition;
+use ottla_client::client::{Client, requests};
 use ottla_messages::Message;
-use ottla_messages::describe_share_group_offsets_request::{
-    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
-};
+use ottla_messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequest;
 use ottla_messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponse, DescribeShareGroupOffsetsResponsePartition,
 };
 use ottla_messages::share_group_describe_request::ShareGroupDescribeRequest;
-use ottla_messages::share_group_describe_response::{DescribedGroup, ShareGroupDescribeResponse};
+use ottla_messages::share_group_describe_response::DescribedGroup;
 use std::collections::BTreeMap;
 
 const TOOL: GroupTool = GroupTool {
@@ -62,10 +61,8 @@ async fn described(client: &mut Client, id: &str) -> Result<DescribedGroup, Clie
         group_ids: vec![id.into()],
         ..Default::default()
     };
-    let code = |answer: &ShareGroupDescribeResponse| answer.groups.first().map_or(0, |group| group.error_code);
-    let last = ShareGroupDescribeRequest::LAST_VERSION;
     let of = CoordinatorKey::Group(id);
-    let answer = client.ask_coordinator(last, DESCRIBE_CALL, of, &request, code).await?;
+    let answer = client.ask_coordinator(DESCRIBE_CALL, of, &request).await?;
     let group = answer.groups.into_iter().next().unwrap_or_default();
     ClientError::check(group.error_code, group.error_message.as_deref())?;
     Ok(group)
@@ -76,26 +73,15 @@ async fn start_offsets(
     client: &mut Client,
     id: &str,
 ) -> Result<BTreeMap<TopicPartition, DescribeShareGroupOffsetsResponsePartition>, ClientError> {
-    let request = DescribeShareGroupOffsetsRequest {
-        groups: vec![DescribeShareGroupOffsetsRequestGroup {
-            group_id: id.into(),
-            topics: None,
-        }],
-    };
+    let request = requests::share_group_offsets([id]);
     let code = |answer: &DescribeShareGroupOffsetsResponse| answer.groups.first().map_or(0, |group| group.error_code);
     let last = DescribeShareGroupOffsetsRequest::LAST_VERSION;
     let of = CoordinatorKey::Group(id);
-    let answer = client.ask_coordinator(last, "describeShareGroupOffsets", of, &request, code);
+    let answer = client.ask_coordinator_up_to(last, "describeShareGroupOffsets", of, &request, code);
     let group = answer.await?.groups.into_iter().next().unwrap_or_default();
     ClientError::check(group.error_code, group.error_message.as_deref())?;
-    let mut offsets = BTreeMap::new();
-    for topic in group.topics {
-        for found in topic.partitions.into_iter().filter(|found| found.error_code == 0) {
-            offsets.insert(
-                TopicPartition::new(topic.topic_name.as_str(), found.partition_index),
-                found,
-            );
-        }
-    }
-    Ok(offsets)
+    Ok(group
+        .by_partition()
+        .filter(|(_, found)| found.error_code == 0)
+        .collect())
 }

@@ -2,11 +2,11 @@
 
 use crate::exit::ToolExit;
 use crate::group_offsets::error;
+use crate::group_tool::coordinator;
 use crate::options::Options;
 use crate::streams_groups::{DESCRIBE_CALL, TOOL, described, exception_of, subtopologies, wrapped};
 use crate::table::widest;
 use crate::{java_order, print_line};
-use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
 use ottla_client::client::{Client, offsets};
 use ottla_messages::streams_group_describe_response::{Assignment, DescribedGroup, Member};
@@ -30,14 +30,8 @@ pub async fn run(client: &mut Client, options: &Options) -> Result<(), ToolExit>
 
 async fn show_state(client: &mut Client, group: &DescribedGroup, verbose: bool) -> Result<(), ToolExit> {
     let id = group.group_id.as_str();
-    let node = client
-        .coordinator(DESCRIBE_CALL, CoordinatorKey::Group(id))
-        .await
-        .map_err(exception_of)?;
-    let brokers = client.brokers("listNodes").await.map_err(exception_of)?;
-    let address = brokers.iter().find(|(broker, _)| *broker == node);
-    let address = address.map(|(_, address)| format!("{}:{}", address.host, address.port));
-    let coordinator = format!("{} ({node})", address.unwrap_or_default());
+    let (node, address) = coordinator(client, DESCRIBE_CALL, id).await.map_err(exception_of)?;
+    let coordinator = format!("{address} ({node})");
     match group.group_state.as_str() {
         "Dead" => print_line(error(format_args!("Streams group '{id}' does not exist."))),
         "Empty" => print_line(error(format_args!("Streams group '{id}' has no active members."))),

@@ -4,10 +4,8 @@ use crate::group_offsets::error;
 use crate::print_line;
 use crate::streams_groups::{is_source, subtopologies};
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::{Client, To};
-use ottla_messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
+use ottla_client::client::{Client, requests};
 use ottla_messages::streams_group_describe_response::DescribedGroup;
-use ottla_types::Uuid;
 use regex::Regex;
 use std::collections::BTreeSet;
 
@@ -42,17 +40,7 @@ pub async fn delete(client: &mut Client, topics: &BTreeSet<String>) -> Vec<(Stri
     if topics.is_empty() {
         return Vec::new();
     }
-    let states = topics.iter().map(|name| DeleteTopicState {
-        name: Some(name.into()),
-        topic_id: Uuid::ZERO,
-    });
-    let request = DeleteTopicsRequest {
-        // The request has the names twice: `topics` is sent from version 6 on, `topic_names` before that.
-        topics: states.collect(),
-        topic_names: topics.iter().map(Into::into).collect(),
-        timeout_ms: 30_000,
-    };
-    let answer = match client.ask("deleteTopics", To::Anyone, &request).await {
+    let answer = match client.admin(&requests::delete_topics(topics, 30_000)).await {
         Ok(answer) => answer,
         Err(failure) => return topics.iter().map(|topic| (topic.clone(), failure.clone())).collect(),
     };

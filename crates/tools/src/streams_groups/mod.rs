@@ -75,7 +75,7 @@ async fn described(client: &mut Client, id: &str) -> Result<DescribedGroup, Clie
         ..Default::default()
     };
     let code = |answer: &StreamsGroupDescribeResponse| answer.groups.first().map_or(0, |group| group.error_code);
-    let answer = client.ask_coordinator(0, DESCRIBE_CALL, CoordinatorKey::Group(id), &request, code);
+    let answer = client.ask_coordinator_up_to(0, DESCRIBE_CALL, CoordinatorKey::Group(id), &request, code);
     let group = answer.await?.groups.into_iter().next().unwrap_or_default();
     ClientError::check(group.error_code, group.error_message.as_deref())?;
     Ok(group)

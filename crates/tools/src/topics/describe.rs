@@ -6,11 +6,14 @@
 use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::output::{Output, number_or_null, numbers, text_or_null};
+use crate::reassign_partitions::moves::Moves;
 use crate::topic_configs::configs;
 use crate::topics::{all_topics, existing};
 use crate::{java_order, output, print_line};
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::{Client, To};
+use ottla_client::client::partitions::TopicPartition;
+use ottla_client::client::responses::ByPartition;
+use ottla_client::client::{Client, To, requests};
 use ottla_messages::describe_configs_response::DescribeConfigsResult;
 use ottla_messages::describe_topic_partitions_request as partitions_request;
 use ottla_messages::describe_topic_partitions_request::{DescribeTopicPartitionsRequest, TopicRequest};
@@ -21,7 +24,6 @@ use ottla_messages::list_partition_reassignments_response::OngoingPartitionReass
 use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use ottla_text::json::Json;
 use ottla_types::{ErrorCode, NodeId, Uuid};
-use std::collections::BTreeMap;
 use std::fmt::Display;
 
 /// Number of partitions that Kafka's tool requests in one response.
@@ -49,9 +51,6 @@ struct Partition {
     last_eligible: Option<Vec<NodeId>>,
 }
 
-/// Reassignments that are under way, by topic and partition.
-type Moves = BTreeMap<(String, i32), OngoingPartitionReassignment>;
-
 /// Prints a line for each topic and for each of its partitions. `--topics-with-overrides` prints only the lines of
 /// topics, and the options in `PartitionFilter` print only those of partitions.
 pub async fn run(client: &mut Client, options: &Options, format: Output) -> Result<(), ToolExit> {
@@ -75,7 +74,7 @@ pub async fn run(client: &mut Client, options: &Options, format: Output) -> Resu
     for (topic, configs) in topics.iter().zip(&configs) {
         let with_topic = only.whole_topics() && (!only_overrides || !overridden(configs).is_empty());
         let min = min_in_sync(configs);
-        let moving = |partition: &Partition| moves.get(&(topic.name.clone(), partition.index));
+        let moving = |partition: &Partition| moves.get(&TopicPartition::new(&topic.name, partition.index));
         let partitions = topic.partitions.iter().filter(|partition| {
             !only_overrides && (only.whole_topics() || only.shows(partition, moving(partition), min, &alive))
         });
@@ -166,7 +165,7 @@ fn replication_factor(partition: &Partition, moving: Option<&OngoingPartitionRea
 /// The replication factor of a topic is that of its first partition.
 fn factor_of_topic(topic: &Described, moves: &Moves) -> usize {
     topic.partitions.first().map_or(0, |first| {
-        replication_factor(first, moves.get(&(topic.name.clone(), first.index)))
+        replication_factor(first, moves.get(&TopicPartition::new(&topic.name, first.index)))
     })
 }
 
@@ -267,11 +266,7 @@ async fn by_name(client: &mut Client, options: &Options) -> Result<Vec<Described
     let page = options.parsed("partition-size-limit-per-response")?.unwrap_or(PAGE);
     match describe_in_pages(client, &names, page).await {
         Err(failure) if failure.code == ErrorCode::UnsupportedVersion => {
-            let named = names.iter().map(|name| MetadataRequestTopic {
-                name: Some(name.as_str().into()),
-                topic_id: Uuid::ZERO,
-            });
-            Ok(by_metadata(client, named.collect()).await?)
+            Ok(by_metadata(client, requests::metadata(&names)).await?)
         }
         topics => Ok(topics?),
     }
@@ -342,16 +337,16 @@ async fn by_id(client: &mut Client, options: &Options, id: Uuid) -> Result<Vec<D
         name: None,
         topic_id: id,
     };
-    Ok(by_metadata(client, vec![wanted]).await?)
-}
-
-/// Describes topics with a Metadata request, which does not return eligible leader replicas.
-async fn by_metadata(client: &mut Client, topics: Vec<MetadataRequestTopic>) -> Result<Vec<Described>, ClientError> {
     let request = MetadataRequest {
-        topics: Some(topics),
+        topics: Some(vec![wanted]),
         allow_auto_topic_creation: false,
         ..MetadataRequest::default()
     };
+    Ok(by_metadata(client, request).await?)
+}
+
+/// Describes topics with a Metadata request, which does not return eligible leader replicas.
+async fn by_metadata(client: &mut Client, request: MetadataRequest) -> Result<Vec<Described>, ClientError> {
     let answer = client.ask("describeTopics", To::Anyone, &request).await?;
     let mut described = Vec::with_capacity(answer.topics.len());
     for topic in answer.topics {
@@ -388,15 +383,8 @@ async fn moves(client: &mut Client, topics: &[Described]) -> Result<Moves, ToolE
         topics: Some(asked.collect()),
         ..ListPartitionReassignmentsRequest::default()
     };
-    let answer = match client.ask("listPartitionReassignments", To::Anyone, &request).await {
-        Err(failure) if failure.code == ErrorCode::UnsupportedVersion => return Ok(Moves::new()),
-        answer => answer?,
-    };
-    ClientError::check(answer.error_code, answer.error_message.as_deref())?;
-    let topics = answer.topics.into_iter().flat_map(|topic| {
-        let name = topic.name;
-        let partitions = topic.partitions.into_iter();
-        partitions.map(move |partition| ((name.to_string(), partition.partition_index), partition))
-    });
-    Ok(topics.collect())
+    match client.admin_checked(&request).await {
+        Err(failure) if failure.code == ErrorCode::UnsupportedVersion => Ok(Moves::new()),
+        answer => Ok(answer?.by_partition().collect()),
+    }
 }

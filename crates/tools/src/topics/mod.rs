@@ -12,19 +12,16 @@ use crate::topics::arguments::TopicSpec;
 pub use crate::topics::arguments::USAGE;
 use crate::{admin, output, print_line};
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::{Client, To};
+use ottla_client::client::{Client, requests};
 use ottla_messages::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsTopic,
 };
-use ottla_messages::create_topics_request::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
-};
-use ottla_messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
+use ottla_messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use ottla_messages::metadata_response::MetadataResponse;
 use ottla_text::java_regex;
 use ottla_text::json::Json;
+use ottla_types::ErrorCode;
 use ottla_types::topics::is_internal;
-use ottla_types::{ErrorCode, Uuid};
 use regex::Regex;
 
 /// Printed when a topic with a period or an underscore in its name is created.
@@ -70,35 +67,24 @@ async fn create(client: &mut Client, options: &Options) -> Result<(), ToolExit> 
     }
     wanted.check()?;
     let assignments = wanted.assignment.iter().zip(0..);
-    let configs = wanted.configs.iter().map(|(name, value)| CreatableTopicConfig {
-        name: name.as_str().into(),
-        value: Some(value.as_str().into()),
+    let assignments = assignments.map(|(brokers, partition_index)| CreatableReplicaAssignment {
+        partition_index,
+        broker_ids: brokers.clone(),
     });
-    let assigned = !wanted.assignment.is_empty();
     // -1 means the broker's default. With an explicit assignment, the protocol requires -1 for both numbers.
+    let partitions = wanted.partitions.filter(|_| wanted.assignment.is_empty()).unwrap_or(-1);
+    let factor = wanted
+        .replication_factor
+        .filter(|_| wanted.assignment.is_empty())
+        .unwrap_or(-1);
     let topic = CreatableTopic {
-        name: wanted.name.into(),
-        num_partitions: wanted.partitions.filter(|_| !assigned).unwrap_or(-1),
-        replication_factor: wanted.replication_factor.filter(|_| !assigned).unwrap_or(-1),
-        assignments: assignments
-            .map(|(brokers, partition_index)| CreatableReplicaAssignment {
-                partition_index,
-                broker_ids: brokers.clone(),
-            })
-            .collect(),
-        configs: configs.collect(),
+        assignments: assignments.collect(),
+        ..requests::new_topic(wanted.name, partitions, factor, wanted.configs)
     };
-    let request = CreateTopicsRequest {
-        topics: vec![topic],
-        ..CreateTopicsRequest::default()
-    };
-    let answer = client.ask("createTopics", To::Anyone, &request).await?;
-    for topic in &answer.topics {
-        match ClientError::check(topic.error_code, topic.error_message.as_deref()) {
-            Ok(()) => print_line(format_args!("Created topic {}.", topic.name)),
-            Err(failure) if failure.code == ErrorCode::TopicAlreadyExists && options.has("if-not-exists") => {}
-            Err(failure) => return Err(failure.into()),
-        }
+    match client.create_topic(topic).await {
+        Ok(created) => print_line(format_args!("Created topic {}.", created.name)),
+        Err(failure) if failure.code == ErrorCode::TopicAlreadyExists && options.has("if-not-exists") => {}
+        Err(failure) => return Err(failure.into()),
     }
     Ok(())
 }
@@ -128,10 +114,7 @@ async fn add_partitions(client: &mut Client, options: &Options) -> Result<(), To
         timeout_ms: 30_000,
         validate_only: false,
     };
-    let answer = client.ask("createPartitions", To::Anyone, &request).await?;
-    for topic in &answer.results {
-        ClientError::check(topic.error_code, topic.error_message.as_deref())?;
-    }
+    client.admin_checked(&request).await?;
     Ok(())
 }
 
@@ -142,20 +125,7 @@ async fn delete(client: &mut Client, options: &Options) -> Result<(), ToolExit> 
         return Ok(());
     }
     let names = topics.into_iter().map(|(name, _)| name);
-    let states = names.clone().map(|name| DeleteTopicState {
-        name: Some(name.into()),
-        topic_id: Uuid::ZERO,
-    });
-    let request = DeleteTopicsRequest {
-        // The request has the names twice: `topics` is sent from version 6 on, `topic_names` before that.
-        topics: states.collect(),
-        topic_names: names.map(Into::into).collect(),
-        timeout_ms: 30_000,
-    };
-    let answer = client.ask("deleteTopics", To::Anyone, &request).await?;
-    for topic in &answer.responses {
-        ClientError::check(topic.error_code, topic.error_message.as_deref())?;
-    }
+    client.admin_checked(&requests::delete_topics(names, 30_000)).await?;
     Ok(())
 }
 

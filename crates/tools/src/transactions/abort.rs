@@ -10,9 +10,7 @@ use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{Client, To};
-use ottla_messages::Message;
 use ottla_messages::init_producer_id_request::InitProducerIdRequest;
-use ottla_messages::init_producer_id_response::InitProducerIdResponse;
 use ottla_messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
 use ottla_types::ErrorCode;
 
@@ -95,7 +93,7 @@ async fn starting_at(client: &mut Client, partition: &TopicPartition, start: i64
 
 /// Sends WriteTxnMarkers with an ABORT marker to the partition's leader, as a coordinator would.
 async fn write_marker(client: &mut Client, partition: &TopicPartition, producer: &Producer) -> Result<(), ClientError> {
-    let leader = producers::leader(client, partition).await?;
+    let leader = client.leader(partition).await?;
     let request = WriteTxnMarkersRequest {
         markers: vec![WritableTxnMarker {
             producer_id: producer.id,
@@ -126,10 +124,8 @@ pub async fn by_id(client: &mut Client, arguments: &Arguments) -> Result<(), Too
         transaction_timeout_ms: 30_000,
         ..InitProducerIdRequest::default()
     };
-    let code = |answer: &InitProducerIdResponse| answer.error_code;
     let of = CoordinatorKey::Transactions(id);
-    let last = InitProducerIdRequest::LAST_VERSION;
-    let answer = client.ask_coordinator(last, "fenceProducer", of, &request, code).await;
+    let answer = client.ask_coordinator("fenceProducer", of, &request).await;
     let done = answer.and_then(|answer| ClientError::check(answer.error_code, None));
     done.map_err(|failure| {
         failed(

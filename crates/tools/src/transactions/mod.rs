@@ -17,9 +17,8 @@ use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{Client, To};
 use ottla_messages::describe_transactions_request::DescribeTransactionsRequest;
-use ottla_messages::describe_transactions_response::DescribeTransactionsResponse;
 use ottla_messages::list_transactions_request::ListTransactionsRequest;
-use ottla_messages::{Message, describe_transactions_response as described, list_transactions_response as listed};
+use ottla_messages::{describe_transactions_response as described, list_transactions_response as listed};
 use ottla_system as system;
 use ottla_types::{ErrorCode, NodeId};
 use std::path::Path;
@@ -173,13 +172,8 @@ async fn state_of(client: &mut Client, id: &str) -> Result<(NodeId, described::T
     let request = DescribeTransactionsRequest {
         transactional_ids: vec![id.into()],
     };
-    let last = DescribeTransactionsRequest::LAST_VERSION;
-    let code =
-        |answer: &DescribeTransactionsResponse| answer.transaction_states.first().map_or(0, |state| state.error_code);
     let of = CoordinatorKey::Transactions(id);
-    let answer = client
-        .ask_coordinator(last, "describeTransactions", of, &request, code)
-        .await?;
+    let answer = client.ask_coordinator("describeTransactions", of, &request).await?;
     let state = answer.transaction_states.into_iter().next().unwrap_or_default();
     let missing = state.error_code == ErrorCode::TransactionalIdNotFound.code();
     let reason = if missing {

@@ -6,11 +6,10 @@ use crate::table;
 use crate::transactions::failed;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
-use ottla_client::client::{Client, To};
-use ottla_messages::describe_producers_request::{DescribeProducersRequest, TopicRequest};
+use ottla_client::client::responses::ByPartition;
+use ottla_client::client::{Client, To, requests};
 use ottla_messages::describe_producers_response::ProducerState;
-use ottla_types::{ErrorCode, NodeId};
-use std::collections::BTreeSet;
+use ottla_types::NodeId;
 
 /// Returns the partition that the command line names.
 pub fn wanted(arguments: &Arguments) -> TopicPartition {
@@ -26,30 +25,15 @@ pub async fn producers(
 ) -> Result<Vec<ProducerState>, ClientError> {
     let broker = match broker {
         Some(broker) => broker,
-        None => leader(client, partition).await?,
+        None => client.leader(partition).await?,
     };
-    let request = DescribeProducersRequest {
-        topics: vec![TopicRequest {
-            name: partition.topic.as_str().into(),
-            partition_indexes: vec![partition.index],
-        }],
-    };
+    let request = requests::describe_producers([partition]);
     let answer = client.ask("describeProducers", To::Node(broker), &request).await?;
-    let topic = answer.topics.into_iter().next().unwrap_or_default();
-    let found = topic.partitions.into_iter().next().unwrap_or_default();
-    ClientError::check(found.error_code, found.error_message.as_deref())?;
-    Ok(found.active_producers)
-}
-
-/// Looks up the leader of a partition. Fails if the partition does not exist or has no leader.
-pub async fn leader(client: &mut Client, partition: &TopicPartition) -> Result<NodeId, ClientError> {
-    let leaders = client.leaders(&BTreeSet::from([partition.topic.as_str()])).await?;
-    let missing = match leaders.get(partition) {
-        Some(Some(leader)) => return Ok(*leader),
-        Some(None) => ErrorCode::LeaderNotAvailable,
-        None => ErrorCode::UnknownTopicOrPartition,
-    };
-    ClientError::check(missing.code(), None).map(|()| -1)
+    ClientError::check_all(&answer)?;
+    Ok(answer
+        .by_partition()
+        .flat_map(|(_, found)| found.active_producers)
+        .collect())
 }
 
 /// Prints a row for each producer that the partition remembers. With `--broker-id`, that replica is asked instead of

@@ -7,10 +7,11 @@ use crate::client::consumer::settings::Reset;
 use crate::client::consumer::{Consumer, Position, Start};
 use crate::client::coordinators::is_retriable;
 use crate::client::failure::ClientError;
-use crate::client::partitions::{EARLIEST, LATEST};
+use crate::client::partitions::{EARLIEST, LATEST, TopicPartition, indexes_by_topic};
+use crate::client::requests;
 use compact_str::CompactString;
 use ottla_messages::Message;
-use ottla_messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use ottla_messages::list_offsets_request::ListOffsetsRequest;
 use ottla_messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -68,23 +69,21 @@ impl Consumer {
         let (Some(group), Some(member)) = (self.settings.group.clone(), self.member.as_mut()) else {
             return Ok(());
         };
-        let mut topics: Vec<OffsetFetchRequestTopics> = Vec::new();
+        let unknown = self
+            .partitions
+            .iter()
+            .filter(|partition| partition.position.is_none() && partition.start == Start::Committed);
         let unknown =
-            |partition: &&super::Partition| partition.position.is_none() && partition.start == Start::Committed;
-        for partition in self.partitions.iter().filter(unknown) {
-            match topics.iter_mut().find(|known| known.name == partition.topic) {
-                Some(known) => known.partition_indexes.push(partition.index),
-                None => topics.push(OffsetFetchRequestTopics {
-                    name: partition.topic.clone(),
-                    partition_indexes: vec![partition.index],
-                    ..OffsetFetchRequestTopics::default()
-                }),
-            }
-        }
+            Vec::from_iter(unknown.map(|partition| TopicPartition::new(partition.topic.as_str(), partition.index)));
+        let topics = indexes_by_topic(&unknown).map(|(name, partition_indexes)| OffsetFetchRequestTopics {
+            name,
+            partition_indexes,
+            ..OffsetFetchRequestTopics::default()
+        });
         let request = OffsetFetchRequest {
             groups: vec![OffsetFetchRequestGroup {
                 group_id: group.into(),
-                topics: Some(topics),
+                topics: Some(topics.collect()),
                 ..OffsetFetchRequestGroup::default()
             }],
             // Wait for offsets that an open transaction is about to commit (KIP-447).
@@ -156,44 +155,32 @@ impl Consumer {
                 Ok(false)
             }
             ErrorCode::CoordinatorLoadInProgress => Ok(false),
-            code => Err(ClientError::new(code, code.text())),
+            code => Err(code.into()),
         }
     }
 
     /// Resolves `Start::Earliest` and `Start::Latest` with ListOffsets, for the partitions that this broker leads.
     async fn ask_the_leader(&mut self, leader: NodeId) -> Result<(), ClientError> {
-        let mut topics: Vec<ListOffsetsTopic> = Vec::new();
+        let mut wanted = Vec::new();
         for partition in &self.partitions {
             let timestamp = match partition.start {
                 Start::Earliest => EARLIEST,
                 Start::Latest => LATEST,
                 Start::At(_) | Start::Committed => continue,
             };
-            if partition.position.is_some() || partition.leader != Some(leader) {
-                continue;
-            }
-            let wanted = ListOffsetsPartition {
-                partition_index: partition.index,
-                timestamp,
-                ..ListOffsetsPartition::default()
-            };
-            match topics.iter_mut().find(|known| known.name == partition.topic) {
-                Some(known) => known.partitions.push(wanted),
-                None => topics.push(ListOffsetsTopic {
-                    name: partition.topic.clone(),
-                    partitions: vec![wanted],
-                }),
+            if partition.position.is_none() && partition.leader == Some(leader) {
+                wanted.push((
+                    TopicPartition::new(partition.topic.as_str(), partition.index),
+                    timestamp,
+                ));
             }
         }
-        if topics.is_empty() {
+        if wanted.is_empty() {
             return Ok(());
         }
         let request = ListOffsetsRequest {
-            // -1 marks the request as that of a consumer, not of a follower.
-            replica_id: -1,
             isolation_level: self.settings.read_committed.into(),
-            topics,
-            ..ListOffsetsRequest::default()
+            ..requests::list_offsets(wanted.iter().map(|(partition, timestamp)| (partition, *timestamp)))
         };
         let last = ListOffsetsRequest::LAST_VERSION;
         let answer = self.client.ask_leader(last, "listOffsets", leader, &request);
@@ -240,7 +227,7 @@ impl Consumer {
         for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
             if !self.is_served(partition.error_code)? {
                 let code = ErrorCode::from_code(partition.error_code);
-                return Err(ClientError::new(code, code.text()));
+                return Err(code.into());
             }
         }
         Ok(positions)

@@ -11,13 +11,11 @@ use crate::client::failure::ClientError;
 use crate::client::link::Link;
 use crate::client::{BACKOFF, Client};
 use compact_str::CompactString;
-use ottla_messages::Message;
 use ottla_messages::share_fetch_request::{
     AcknowledgementBatch, FetchPartition, FetchTopic, ForgottenTopic, ShareFetchRequest,
 };
 use ottla_messages::share_fetch_response::{PartitionData, ShareFetchResponse};
 use ottla_messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
-use ottla_messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
 use ottla_messages::writer::Records;
 use ottla_system::Instant;
 use ottla_types::clock::milliseconds;
@@ -164,10 +162,8 @@ impl ShareConsumer {
             rack_id: self.settings.rack.as_deref().map(Into::into),
             subscribed_topic_names: Some(vec![self.topic.clone()]),
         };
-        let last = ShareGroupHeartbeatRequest::LAST_VERSION;
         let of = CoordinatorKey::Group(&self.group);
-        let code = |answer: &ShareGroupHeartbeatResponse| answer.error_code;
-        let answer = match self.client.ask_coordinator(last, "heartbeat", of, &request, code).await {
+        let answer = match self.client.ask_coordinator("heartbeat", of, &request).await {
             Err(failure) if failure.code == ErrorCode::RequestTimedOut => return Ok(()),
             answer => answer?,
         };

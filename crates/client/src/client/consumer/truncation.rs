@@ -9,7 +9,7 @@ use ottla_messages::Message;
 use ottla_messages::offset_for_leader_epoch_request::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use ottla_messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderEpochResponse};
+use ottla_messages::offset_for_leader_epoch_response::EpochEndOffset;
 use ottla_types::{ErrorCode, NodeId};
 use std::collections::BTreeMap;
 use tokio::time::timeout;
@@ -67,7 +67,7 @@ impl Consumer {
             self.time_to_check *= 2;
             Err(ClientError::lost())
         });
-        let answer: OffsetForLeaderEpochResponse = match answer {
+        let answer = match answer {
             Err(failure) if failure.code == ErrorCode::NetworkException => {
                 self.lose(leader);
                 return Ok(());

@@ -1,15 +1,14 @@
 //! The keeper, a background task of a producer. It sends all requests other than Produce: for metadata, for the
 //! producer id, and for transactions. It also starts one sender for each broker.
 
+use crate::client::Client;
 use crate::client::failure::ClientError;
 use crate::client::producer::queue::{Batch, Identity, Queue};
 use crate::client::producer::sender::Sender;
 use crate::client::producer::transaction::coordinator;
 use crate::client::producer::{Delivery, Shared, transaction};
-use crate::client::{Client, To};
 use ottla_messages::Message;
 use ottla_messages::init_producer_id_request::InitProducerIdRequest;
-use ottla_messages::init_producer_id_response::InitProducerIdResponse;
 use ottla_system::{Instant, Tasks};
 use ottla_types::ErrorCode;
 use std::sync::Arc;
@@ -125,13 +124,13 @@ async fn introduce(shared: &Shared, client: &mut Client) -> Result<Identity, Cli
         transaction_timeout_ms: i32::try_from(timeout).unwrap_or(i32::MAX),
         ..InitProducerIdRequest::default()
     };
-    let response: InitProducerIdResponse = match &settings.transactional_id {
+    let response = match &settings.transactional_id {
         Some(id) => {
             let node = coordinator(client, id).await?;
             let last = InitProducerIdRequest::LAST_VERSION;
             client.ask_leader(last, "initProducerId", node, &request).await?
         }
-        None => client.ask("initProducerId", To::Anyone, &request).await?,
+        None => client.admin(&request).await?,
     };
     ClientError::check(response.error_code, None)?;
     Ok((response.producer_id, response.producer_epoch))

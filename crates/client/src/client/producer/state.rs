@@ -255,7 +255,7 @@ impl SendState {
                 return false;
             }
             code => {
-                topic.failure = Some(ClientError::new(code, code.text()));
+                topic.failure = Some(code.into());
                 return false;
             }
         }
