@@ -59,6 +59,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "services",
         &[
+            "broker_pool",
             "reset_memory",
             "telemetry",
             "share_fetch",
@@ -84,13 +85,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "coordinator",
         &[
+            "broker_pool",
             "events",
             "machine",
             "share",
             "group",
             "transaction",
             "metadata",
-            "peers",
             "replication",
             "log",
             "quorum",
@@ -108,16 +109,20 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "quorum",
         ],
     ),
+    (
+        "broker_pool",
+        &["client", "metadata", "peers", "quorum", "replication", "tier"],
+    ),
     ("peers", &["auth", "metadata"]),
     ("fetcher", &["metadata", "peers", "replication"]),
     ("replication", &["auth", "log", "metadata", "reset_memory", "tier"]),
     (
         "tiering",
         &[
+            "broker_pool",
             "client",
             "log",
             "metadata",
-            "peers",
             "quorum",
             "replication",
             "services",
@@ -130,7 +135,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("registry", &["auth", "client", "hosting", "schemas"]),
     (
         "registry_host",
-        &["api", "auth", "hosting", "peers", "services", "session"],
+        &["api", "auth", "broker_pool", "hosting", "services", "session"],
     ),
     ("schemas", &[]),
     ("log", &["storage"]),
@@ -143,12 +148,12 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "share_fetch",
         &[
             "auth",
+            "broker_pool",
             "client",
             "coordinator",
             "group",
             "log",
             "metadata",
-            "peers",
             "quorum",
             "replication",
             "share",
@@ -205,13 +210,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &[
             "api",
             "auth",
+            "broker_pool",
             "client",
             "coordinator",
             "group",
             "hosting",
             "log",
             "metadata",
-            "peers",
             "registry_host",
             "replication",
             "services",

@@ -54,6 +54,7 @@ use crate::broker::ready_lines::Announcement;
 use crate::broker::registration::{register_controller, registration, stay_registered};
 use crate::broker::registry_listener::RegistrySockets;
 use crate::broker::sockets::Bound;
+use crate::broker_pool::BrokerPool;
 use crate::coordinator::groups::GroupCoordinators;
 use crate::coordinator::hanging::OpenTransactions;
 use crate::coordinator::shares::ShareCoordinators;
@@ -612,7 +613,13 @@ fn services(
         unclean_elections: AtomicU64::new(0),
     });
     let controller = ControllerAccess::new(quorum, metadata.clone());
-    let mut coordinators = Coordination::new(&metadata, &replica_manager.replicas, controller.channel.clone(), &clock);
+    let brokers = Arc::new(BrokerPool::new(
+        config.node_id,
+        metadata.published.clone(),
+        metadata.config_source(),
+    ));
+    let channel = controller.channel.clone();
+    let mut coordinators = Coordination::new(&metadata, &replica_manager.replicas, channel, &brokers, &clock);
     coordinators.resets = process.resets.clone();
     let security = ClientSecurity {
         authorizer: authorizer.map(Arc::new),
@@ -637,6 +644,7 @@ fn services(
         metadata,
         partitions,
         coordinators,
+        brokers,
         security,
     }
 }

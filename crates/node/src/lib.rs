@@ -10,6 +10,7 @@
 //!
 //! In the background, `fetcher` copies partitions from their leaders, and `background` sends heartbeats and applies
 //! retention and compaction. `tiering` copies segments to remote storage. `registry_host` runs the schema registry.
+//! `broker_pool` has the connections of these parts to other brokers.
 //! `events` words what has happened for the log, `monitoring` serves metrics, and `telemetry` exports those of clients.
 //!
 //! `--cfg schedules` builds only the modules that `tests/schedules` needs to run tasks in a chosen order.
@@ -25,6 +26,7 @@ mod api_common;
 mod background;
 #[cfg(not(schedules))]
 pub mod broker;
+mod broker_pool;
 pub mod coordinator;
 mod events;
 #[cfg(not(schedules))]

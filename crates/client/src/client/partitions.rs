@@ -19,6 +19,7 @@ use tokio::time::sleep;
 pub const LATEST: i64 = -1;
 pub const EARLIEST: i64 = -2;
 pub const EARLIEST_LOCAL: i64 = -4;
+pub const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 /// A partition with the name of its topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,6 +1,4 @@
 //! Keeps a connection open between requests.
-//!
-//! There is no pool: each user has one connection, and sends one request at a time.
 
 use crate::peers::connection::Connection;
 use ottla_config::voters::Address;

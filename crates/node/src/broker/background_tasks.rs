@@ -209,7 +209,7 @@ fn markers(services: &Arc<Services>) -> Markers {
         node_id: services.metadata.node_id,
         transactions: services.coordinators.transactions.clone(),
         published: services.metadata.published.clone(),
-        config: Box::new(services.metadata.config_source()),
+        brokers: services.brokers.clone(),
         here: services.coordinators.markers.clone(),
     }
 }

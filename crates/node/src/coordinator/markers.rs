@@ -5,12 +5,11 @@
 //! `Delivery` decides which marker goes to which broker, and which ones are tried again. This file does the I/O for it,
 //! and tells each coordinator which of its markers are written, so that it can complete their transactions.
 
+use crate::broker_pool::{BrokerPool, User};
 use crate::coordinator::marker_writer::MarkerWriter;
 use crate::coordinator::transactions::TransactionCoordinators;
 use crate::quorum::observer::Published;
 use crate::replication::transactions::Proof;
-use ottla_client::peers::broker::RemoteBroker;
-use ottla_config::BrokerConfig;
 use ottla_decisions::metadata::{Image, MetadataVersion};
 use ottla_decisions::transaction::delivery::{Delivery, MarkerDelivery, Source};
 use ottla_decisions::transaction::{Command, Marker, MarkersWritten, Reply, delivery};
@@ -18,7 +17,7 @@ use ottla_messages::write_txn_markers_request::WriteTxnMarkersRequest;
 use ottla_messages::write_txn_markers_response::WriteTxnMarkersResponse;
 use ottla_system::{Instant, Tasks};
 use ottla_types::{ErrorCode, NodeId, PartitionId};
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::io;
 use std::panic::resume_unwind;
 use std::sync::Arc;
@@ -37,7 +36,7 @@ pub struct Markers {
     pub node_id: NodeId,
     pub transactions: Arc<TransactionCoordinators>,
     pub published: Arc<Published>,
-    pub config: Box<dyn Fn() -> Arc<BrokerConfig> + Send + Sync>,
+    pub brokers: Arc<BrokerPool>,
     /// Writes markers to the partitions that this broker leads.
     pub here: Arc<MarkerWriter>,
 }
@@ -47,14 +46,8 @@ type Due = (Source, Vec<Marker>);
 
 /// Result of a background task.
 enum Done {
-    /// A WriteTxnMarkers request has ended. The connection comes back for the next request; it is `None` for this
-    /// broker.
-    Asked(
-        NodeId,
-        Vec<MarkerDelivery>,
-        io::Result<WriteTxnMarkersResponse>,
-        Option<RemoteBroker>,
-    ),
+    /// A WriteTxnMarkers request has ended.
+    Asked(NodeId, Vec<MarkerDelivery>, io::Result<WriteTxnMarkersResponse>),
     /// The coordinator of this partition was told that markers are written, with this result.
     MarkersWritten(PartitionId, Arc<[MarkersWritten]>, Result<(), ErrorCode>),
 }
@@ -74,8 +67,6 @@ impl Markers {
         let (written, mut due) = mpsc::channel(QUEUE);
         let (mut messengers, mut tasks) = (Tasks::new(), Tasks::new());
         let mut delivery = Delivery::default();
-        // The connections that no request is using at the moment.
-        let mut brokers: HashMap<NodeId, RemoteBroker> = HashMap::new();
         let mut silent = HashSet::new();
         let mut next_try = Instant::now();
         loop {
@@ -83,14 +74,13 @@ impl Markers {
                 tasks.spawn(this.clone().report_written(partition, written.into()));
             }
             while let Some((broker, deliveries)) = delivery.take_next() {
-                let connection = brokers.remove(&broker);
-                tasks.spawn(this.clone().ask(broker, deliveries, connection));
+                tasks.spawn(this.clone().ask(broker, deliveries));
             }
             let partitions = messengers.len();
             tokio::select! {
                 Some((source, markers)) = due.recv() => delivery.add(&this.published.newest(), source, markers),
                 Some(done) = tasks.join_next() => match done {
-                    Ok(Done::Asked(broker, deliveries, answer, connection)) => {
+                    Ok(Done::Asked(broker, deliveries, answer)) => {
                         // A broker that does not answer is logged once, until it answers again.
                         match &answer {
                             Ok(_) => drop(silent.remove(&broker)),
@@ -100,7 +90,6 @@ impl Markers {
                             Err(_) => {}
                         }
                         delivery.answered(broker, deliveries, answer.ok());
-                        brokers.extend(connection.map(|connection| (broker, connection)));
                     }
                     Ok(Done::MarkersWritten(partition, written, Err(ErrorCode::CoordinatorNotAvailable))) => {
                         tasks.spawn(this.clone().report_written_later(partition, written));
@@ -184,24 +173,14 @@ impl Markers {
     }
 
     /// Sends one WriteTxnMarkers request to a broker, or writes the markers directly if it is this broker.
-    async fn ask(
-        self: Arc<Self>,
-        broker: NodeId,
-        deliveries: Vec<MarkerDelivery>,
-        connection: Option<RemoteBroker>,
-    ) -> Done {
+    async fn ask(self: Arc<Self>, broker: NodeId, deliveries: Vec<MarkerDelivery>) -> Done {
         let request = delivery::request(&deliveries);
         if broker == self.node_id {
-            return Done::Asked(broker, deliveries, self.write_here(request).await, None);
+            return Done::Asked(broker, deliveries, self.write_here(request).await);
         }
-        let client_id = || format!("broker-{}-txn-marker-sender", self.node_id);
-        let mut connection = connection.unwrap_or_else(|| RemoteBroker::new(broker, client_id()));
         let version = MetadataVersion::write_txn_markers_version;
-        let image = self.published.image();
-        let config = (self.config)();
-        let asking = connection.ask(&image, &config, version, &request);
-        let answer = self.published.unless_fenced(broker, asking).await;
-        Done::Asked(broker, deliveries, answer, Some(connection))
+        let answer = self.brokers.ask(User::Markers, broker, version, &request).await;
+        Done::Asked(broker, deliveries, answer)
     }
 
     /// Writes in a task of its own, which can be given up like the connection to another broker.

@@ -2,12 +2,10 @@
 //!
 //! Each coordinator broker gets one request at a time. It contains everything that has arrived since the last response.
 
+use crate::broker_pool::{BrokerPool, User};
 use crate::coordinator::transactions::TransactionCoordinators;
-use crate::quorum::observer::Published;
 use compact_str::CompactString;
 use dashmap::DashMap;
-use ottla_client::peers::broker::RemoteBroker;
-use ottla_config::BrokerConfig;
 use ottla_decisions::metadata::Image;
 use ottla_messages::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTransaction};
 use ottla_messages::add_partitions_to_txn_response::{AddPartitionsToTxnResponse, AddPartitionsToTxnResult};
@@ -34,16 +32,9 @@ struct Question {
     requester: oneshot::Sender<VerificationResult>,
 }
 
-/// What the background tasks need to send requests to other brokers.
-struct BrokerAccess {
-    node_id: NodeId,
-    published: Arc<Published>,
-    config: Box<dyn Fn() -> Arc<BrokerConfig> + Send + Sync>,
-}
-
 /// Verifies transactions with their coordinators on this and other brokers.
 pub struct TxnVerifier {
-    access: Arc<BrokerAccess>,
+    pool: Arc<BrokerPool>,
     transactions: Arc<TransactionCoordinators>,
     runtime: RuntimeHandle,
     /// The queue of the task for each broker. The task starts with the first question for that broker.
@@ -52,19 +43,9 @@ pub struct TxnVerifier {
 
 impl TxnVerifier {
     /// Must be called within a tokio runtime.
-    pub fn new(
-        node_id: NodeId,
-        published: Arc<Published>,
-        config: impl Fn() -> Arc<BrokerConfig> + Send + Sync + 'static,
-        transactions: Arc<TransactionCoordinators>,
-    ) -> TxnVerifier {
-        let access = BrokerAccess {
-            node_id,
-            published,
-            config: Box::new(config),
-        };
+    pub fn new(pool: Arc<BrokerPool>, transactions: Arc<TransactionCoordinators>) -> TxnVerifier {
         TxnVerifier {
-            access: Arc::new(access),
+            pool,
             transactions,
             runtime: RuntimeHandle::current(),
             brokers: DashMap::with_shard_amount(DASHMAP_SHARDS),
@@ -76,7 +57,7 @@ impl TxnVerifier {
     pub async fn ask(&self, image: &Image, transaction: AddPartitionsToTxnTransaction) -> VerificationResult {
         let coordinator = self.coordinator(image, &transaction.transactional_id);
         let coordinator = coordinator.ok_or(ErrorCode::CoordinatorNotAvailable)?;
-        if coordinator == self.access.node_id {
+        if coordinator == self.pool.node_id {
             return Ok(self.transactions.add_partitions(image, transaction).await);
         }
         // Replaced invalid UTF-8 can make an id too long to be sent, and the request is shared with other producers.
@@ -109,48 +90,41 @@ impl TxnVerifier {
         let questions = self.brokers.entry(broker).or_insert_with(begin).clone();
         // The task starts after the map is unlocked, because `tests/schedules` may switch to another task here.
         if let Some(asked) = new_queue {
-            self.runtime.spawn(self.access.clone().carry(broker, asked));
+            self.runtime.spawn(carry(self.pool.clone(), broker, asked));
         }
         questions
     }
 }
 
-impl BrokerAccess {
-    /// Sends the requests for one broker. Runs until the last sender is dropped.
-    async fn carry(self: Arc<Self>, broker: NodeId, mut questions: mpsc::Receiver<Question>) {
-        let client_id = format!("broker-{}-txn-verification", self.node_id);
-        let mut connection = RemoteBroker::new(broker, client_id);
-        let mut left = None;
-        while let Some(first) = match left.take() {
-            Some(question) => Some(question),
-            None => questions.recv().await,
-        } {
-            let mut asked = HashMap::from([(first.transaction.transactional_id.clone(), first)]);
-            while asked.len() < QUEUE
-                && let Ok(question) = questions.try_recv()
-            {
-                // Results are matched by transactional id, so a request must not contain the same id twice.
-                let id = question.transaction.transactional_id.clone();
-                if asked.contains_key(&id) {
-                    left = Some(question);
-                    break;
-                }
-                asked.insert(id, question);
+/// Sends the requests for one broker. Runs until the last sender is dropped.
+async fn carry(pool: Arc<BrokerPool>, broker: NodeId, mut questions: mpsc::Receiver<Question>) {
+    let mut left = None;
+    while let Some(first) = match left.take() {
+        Some(question) => Some(question),
+        None => questions.recv().await,
+    } {
+        let mut asked = HashMap::from([(first.transaction.transactional_id.clone(), first)]);
+        while asked.len() < QUEUE
+            && let Ok(question) = questions.try_recv()
+        {
+            // Results are matched by transactional id, so a request must not contain the same id twice.
+            let id = question.transaction.transactional_id.clone();
+            if asked.contains_key(&id) {
+                left = Some(question);
+                break;
             }
-            let transactions = asked.values().map(|question| question.transaction.clone());
-            let request = AddPartitionsToTxnRequest {
-                transactions: transactions.collect(),
-                ..AddPartitionsToTxnRequest::default()
-            };
-            let image = self.published.image();
-            let config = (self.config)();
-            let asking = connection.ask(&image, &config, |_| VERSION, &request);
-            let answer = self.published.unless_fenced(broker, asking).await;
-            if let Err(error) = &answer {
-                info!("broker {broker} could not verify transactions: {error}");
-            }
-            distribute_response(asked, answer);
+            asked.insert(id, question);
         }
+        let transactions = asked.values().map(|question| question.transaction.clone());
+        let request = AddPartitionsToTxnRequest {
+            transactions: transactions.collect(),
+            ..AddPartitionsToTxnRequest::default()
+        };
+        let answer = pool.ask(User::TxnVerification, broker, |_| VERSION, &request).await;
+        if let Err(error) = &answer {
+            info!("broker {broker} could not verify transactions: {error}");
+        }
+        distribute_response(asked, answer);
     }
 }
 

@@ -63,7 +63,6 @@ pub struct MonitoredNode {
     worked: Mutex<(Instant, Duration)>,
     /// Earlier request times, to tell the recent ones.
     window: Mutex<requests::Window>,
-    leaders: high_watermarks::Connections,
     /// When this node started. It is computed once, because alerts take each change for a restart.
     started: Timestamp,
     /// The latest uptime at which, as far as scrapes have seen, this node had all metadata.
@@ -82,7 +81,6 @@ impl MonitoredNode {
         MonitoredNode {
             started: clock.now() - clock.uptime().0,
             metadata_current_at: AtomicI64::new(0),
-            leaders: Default::default(),
             services,
             connections,
             page,

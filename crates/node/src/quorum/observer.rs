@@ -105,7 +105,7 @@ impl Published {
     }
 
     /// The image is stored before its offset is announced, so that a task that was woken finds it.
-    fn publish(&self, image: Arc<Image>) {
+    pub(crate) fn publish(&self, image: Arc<Image>) {
         let offset = image.offset;
         maybe_pause();
         self.image.store(image);

@@ -1,10 +1,10 @@
 //! Carries the registry's Kafka requests: to this broker's own handlers, and through the inter-broker listener to others.
 
 use crate::api;
+use crate::broker_pool::User;
 use crate::services::Services;
 use crate::session::peer::Peer;
 use ottla_client::hosting::{BoxFuture, Host};
-use ottla_client::peers::broker::RemoteBroker;
 use ottla_config::registry::CLIENT_ID;
 use ottla_messages::create_topics_request::CreatableTopic;
 use ottla_system::locks::Mutex;
@@ -15,17 +15,13 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-const MAX_IDLE_CONNECTIONS: usize = 4;
-
 pub struct Brokers {
     services: Arc<Services>,
-    idle: Mutex<Vec<RemoteBroker>>,
 }
 
 impl Brokers {
     pub fn new(services: Arc<Services>) -> Brokers {
-        let idle = Mutex::default();
-        Brokers { services, idle }
+        Brokers { services }
     }
 
     async fn ask_here(&self, version: i16, request: &dyn AnyRequest) -> io::Result<AnyAnswer> {
@@ -33,20 +29,6 @@ impl Brokers {
         let peer = Peer::new((Ipv4Addr::LOCALHOST, 0).into(), listener, false);
         let answer = api::answer_own(&self.services, peer, Some(CLIENT_ID), request, version).await;
         answer.ok_or_else(|| io::Error::other("it sent no response"))
-    }
-
-    async fn ask_other(&self, broker: NodeId, version: i16, request: &dyn AnyRequest) -> io::Result<AnyAnswer> {
-        let metadata = &self.services.metadata;
-        let image = metadata.image();
-        let config = metadata.config();
-        let idle = self.idle.lock().extract_if(.., |idle| idle.id == broker).next();
-        let mut peer = idle.unwrap_or_else(|| RemoteBroker::new(broker, CLIENT_ID.into()));
-        let asking = peer.ask_in(&image, &config, version, request);
-        let answer = metadata.published.unless_fenced(broker, asking).await?;
-        let mut idle = self.idle.lock();
-        idle.insert(0, peer);
-        idle.truncate(MAX_IDLE_CONNECTIONS);
-        Ok(answer)
     }
 }
 
@@ -82,7 +64,7 @@ impl Host for Brokers {
         if broker == self.id() {
             Box::pin(self.ask_here(version, request))
         } else {
-            Box::pin(self.ask_other(broker, version, request))
+            Box::pin(self.services.brokers.ask_in(User::Registry, broker, version, request))
         }
     }
 

@@ -1,5 +1,6 @@
 //! The coordinators of this broker, as requests use them.
 
+use crate::broker_pool::BrokerPool;
 use crate::coordinator::Host;
 use crate::coordinator::groups::GroupCoordinators;
 use crate::coordinator::marker_writer::MarkerWriter;
@@ -43,10 +44,11 @@ pub struct Coordination {
 
 impl Coordination {
     /// Must be called within a tokio runtime. `channel` is used to ask the controller for producer ids.
-    pub fn new(
+    pub(crate) fn new(
         metadata: &Arc<Metadata>,
         replicas: &Arc<Replicas>,
         channel: Arc<dyn ControllerChannel>,
+        brokers: &Arc<BrokerPool>,
         clock: &SharedClock,
     ) -> Coordination {
         let host = Host {
@@ -59,15 +61,19 @@ impl Coordination {
         let groups = Arc::new(GroupCoordinators::new(&host));
         let transactions = Arc::new(TransactionCoordinators::new(&host));
         let shares = Arc::new(ShareCoordinators::new(&host));
-        let sharing = Arc::new(SharePartitionManager::new(&host, shares.clone(), channel.clone()));
-        let published = host.published.clone();
-        let config = metadata.config_source();
+        let sharing = Arc::new(SharePartitionManager::new(
+            &host,
+            shares.clone(),
+            channel.clone(),
+            brokers,
+        ));
+
         let markers = MarkerWriter {
             host,
             groups: groups.clone(),
         };
         Coordination {
-            txn_verifier: TxnVerifier::new(metadata.node_id, published, config, transactions.clone()),
+            txn_verifier: TxnVerifier::new(brokers.clone(), transactions.clone()),
             groups,
             transactions,
             shares,

@@ -15,6 +15,7 @@ pub use limits::PartitionLimits;
 pub use metadata::Metadata;
 pub use partitions::Partitions;
 
+use crate::broker_pool::BrokerPool;
 use crate::reset_memory::ResetMemory;
 use crate::session::connections::OpenConnections;
 use crate::session::logins::Logins;
@@ -44,6 +45,7 @@ pub struct Services {
     pub controller: ControllerAccess,
     pub partitions: Partitions,
     pub coordinators: Coordination,
+    pub(crate) brokers: Arc<BrokerPool>,
     pub security: ClientSecurity,
     pub request_log: Arc<RequestLog>,
 }

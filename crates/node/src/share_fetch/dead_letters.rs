@@ -3,6 +3,7 @@
 //! A record is stored as "archiving" first, and as archived only after its letter is committed. So a failure may repeat a
 //! letter, but does not lose it. As in Kafka, a record whose letter cannot be written is archived without one.
 
+use crate::broker_pool::partitions::Leader;
 use crate::replication::partition::FetchIsolation;
 use crate::share_fetch::SharePartitionManager;
 use crate::share_fetch::partition::LedPartition;
@@ -10,15 +11,12 @@ use bytes::Bytes;
 use compact_str::CompactString;
 use ottla_client::client::requests;
 use ottla_decisions::share::{DEAD_LETTER_SWITCH, DeadLetter, DeadLetterTopic};
-use ottla_messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use ottla_messages::writer::Records;
 use ottla_records::batch::batches;
 use ottla_records::build::{BatchBuilder, BatchSpec};
 use ottla_records::compress::{Codec, Compression};
 use ottla_system as system;
 use ottla_system::Instant;
-use ottla_types::clock::milliseconds;
-use ottla_types::{ErrorCode, NodeId, Offset, PartitionId, Timestamp, Uuid};
+use ottla_types::{ErrorCode, Offset, PartitionId, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,10 +26,8 @@ use tracing::error;
 /// For this long, a write is repeated while the dead-letter topic is not available.
 const RETRY_FOR: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(200);
-/// Time limit for one write.
+/// Time limit for creating the topic.
 const TIMEOUT_MS: i32 = 5_000;
-/// The first version of Produce that names topics by id.
-const PRODUCE_VERSION: i16 = 13;
 /// Maximum number of letters in one batch.
 const MAX_LETTERS: usize = 500;
 /// Records of a batch that is larger than this when decompressed are not copied.
@@ -104,8 +100,8 @@ async fn send(
                 let built = system::spawn_blocking(move || writer.build(&letters)).await;
                 let (count, batch) = built.map_err(|error| all_fail(error.to_string()))?;
                 let index = key.partition % topic.partitions().len().max(1) as PartitionId;
-                let leader = topic.partition(index).map_or(-1, |known| known.leader);
-                (count, produce(sharing, leader, (topic.id, index), batch).await)
+                let leader = Leader::of(&image, (topic.id, index));
+                (count, produce(sharing, leader, batch).await)
             }
             None => (letters.len(), Err(create(sharing, target.name).await)),
         };
@@ -235,36 +231,12 @@ async fn create(sharing: &SharePartitionManager, name: CompactString) -> ErrorCo
 /// Appends a batch, and waits until all in-sync replicas have it.
 async fn produce(
     sharing: &SharePartitionManager,
-    leader: NodeId,
-    (topic_id, index): (Uuid, PartitionId),
+    leader: Result<Leader, ErrorCode>,
     batch: Bytes,
 ) -> Result<(), ErrorCode> {
-    if leader == sharing.host.node_id {
-        let replica = sharing
-            .host
-            .replicas
-            .find(&sharing.host.published.image(), topic_id, index)?;
-        return replica.append_and_commit(batch, milliseconds(TIMEOUT_MS)).await;
-    }
-    let request = ProduceRequest {
-        acks: -1,
-        timeout_ms: TIMEOUT_MS,
-        topic_data: vec![TopicProduceData {
-            topic_id,
-            partition_data: vec![PartitionProduceData {
-                index,
-                records: Some(Records::Bytes(batch)),
-            }],
-            ..Default::default()
-        }],
-        ..Default::default()
-    };
-    let answer = sharing.states.send(leader, PRODUCE_VERSION, &request).await;
-    let topics = answer.map_err(|_| ErrorCode::LeaderNotAvailable)?.responses;
-    let result = topics.iter().flat_map(|topic| &topic.partition_responses).next();
-    match ErrorCode::from_code(result.ok_or(ErrorCode::UnknownServerError)?.error_code) {
-        ErrorCode::None => Ok(()),
-        error => Err(error),
+    match sharing.dead_letters.produce(leader?.in_any_epoch(), batch).await {
+        Err(ErrorCode::NetworkException) => Err(ErrorCode::LeaderNotAvailable),
+        written => written,
     }
 }
 

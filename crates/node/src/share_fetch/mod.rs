@@ -18,6 +18,8 @@ pub use partition::{Lease, PendingWrites};
 pub use sessions::{CLOSE, Conditions, DuePartitions, MemberKey, OPEN, SessionUpdate};
 pub use state_client::StateClient;
 
+use crate::broker_pool::partitions::PartitionClient;
+use crate::broker_pool::{BrokerPool, User};
 use crate::coordinator::Host;
 use crate::coordinator::shares::ShareCoordinators;
 use crate::quorum::controller_channel::ControllerChannel;
@@ -40,6 +42,7 @@ pub type TopicPartition = (Uuid, PartitionId);
 pub struct SharePartitionManager {
     host: Host,
     pub states: StateClient,
+    dead_letters: PartitionClient,
     /// Creates dead-letter topics.
     controller: Arc<dyn ControllerChannel>,
     /// The share partitions that sessions use, or that still have locks or changes to store.
@@ -58,10 +61,17 @@ impl SharePartitionManager {
         host: &Host,
         coordinators: Arc<ShareCoordinators>,
         controller: Arc<dyn ControllerChannel>,
+        brokers: &Arc<BrokerPool>,
     ) -> SharePartitionManager {
+        let client = |user| PartitionClient {
+            user,
+            pool: brokers.clone(),
+            replicas: host.replicas.clone(),
+        };
         SharePartitionManager {
             host: host.clone(),
-            states: StateClient::new(host.clone(), coordinators),
+            states: StateClient::new(host.clone(), coordinators, client(User::ShareState)),
+            dead_letters: client(User::DeadLetters),
             controller,
             partitions: Mutex::default(),
             sessions: Mutex::default(),

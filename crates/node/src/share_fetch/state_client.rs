@@ -1,27 +1,24 @@
 //! Reads and writes the states of share partitions, at their coordinators on this broker or on others.
 
+use crate::broker_pool::partitions::{Leader, PartitionClient};
 use crate::coordinator::Host;
 use crate::coordinator::shares::ShareCoordinators;
-use crate::replication::partition::FetchIsolation;
 use compact_str::CompactString;
-use dashmap::DashMap;
-use ottla_client::peers::broker::RemoteBroker;
+use ottla_client::client::partitions::LATEST;
+use ottla_client::client::requests::CONSUMER;
 use ottla_decisions::share::{ShareError, ShareKey, ShareState, StateOperation, state_batches};
-use ottla_messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
-use ottla_messages::{Message, Request};
+use ottla_messages::Message;
 use ottla_messages::{
     delete_share_group_state_request as delete, initialize_share_group_state_request as initialize,
     read_share_group_state_request as read, read_share_group_state_summary_request as summary,
     write_share_group_state_request as write,
 };
 use ottla_system::Instant;
-use ottla_system::locks::{DASHMAP_SHARDS, Mutex};
 use ottla_types::topics::SHARE_GROUP_STATE;
 use ottla_types::{Backoff, ErrorCode, NodeId, Offset};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Semaphore;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 /// For this long, an operation is repeated if its coordinator is loading or moving.
 const RETRY_FOR: Duration = Duration::from_secs(10);
@@ -29,25 +26,12 @@ const RETRY_FOR: Duration = Duration::from_secs(10);
 /// broker that hangs, and one more attempt.
 const RETRY_IN_USE_FOR: Duration = Duration::from_secs(25);
 const BACKOFF: Backoff = Backoff::from_millis(5, 500);
-/// Time limit for one request to another broker.
-const TIMEOUT: Duration = Duration::from_secs(6);
-/// Maximum number of connections in one pool. Each carries one request at a time.
-const CONNECTIONS: usize = 16;
-/// In ListOffsets, this timestamp asks for the high watermark.
-const LATEST: i64 = -1;
 
 /// The way to all share coordinators.
 pub struct StateClient {
     host: Host,
     here: Arc<ShareCoordinators>,
-    /// By broker and API key, so that acknowledgements wait neither for loads nor for throttled dead letters.
-    brokers: DashMap<(NodeId, i16), Arc<Pool>>,
-}
-
-/// The connections to one broker for one kind of request.
-struct Pool {
-    permits: Semaphore,
-    idle: Mutex<Vec<RemoteBroker>>,
+    brokers: PartitionClient,
 }
 
 /// Sends a request for one share partition, and returns the result for it. The five requests have the same shape.
@@ -60,7 +44,8 @@ macro_rules! call {
                 partitions: vec![$module::PartitionData { partition: $key.partition, $($field: $value),* }],
             }],
         };
-        let results = $client.send($broker, $module::$request::LAST_VERSION, &request).await?.results;
+        let response = $client.brokers.ask($broker, |_| $module::$request::LAST_VERSION, &request).await;
+        let results = response.map_err(|_| ErrorCode::CoordinatorNotAvailable)?.results;
         let result = results.into_iter().flat_map(|topic| topic.partitions).next().ok_or(ErrorCode::UnknownServerError)?;
         check(result.error_code, &result.error_message)?;
         result
@@ -68,8 +53,7 @@ macro_rules! call {
 }
 
 impl StateClient {
-    pub(super) fn new(host: Host, here: Arc<ShareCoordinators>) -> StateClient {
-        let brokers = DashMap::with_shard_amount(DASHMAP_SHARDS);
+    pub(super) fn new(host: Host, here: Arc<ShareCoordinators>, brokers: PartitionClient) -> StateClient {
         StateClient { host, here, brokers }
     }
 
@@ -187,72 +171,18 @@ impl StateClient {
     /// The high watermark of a partition, from its leader. The lag of a share partition is measured against it.
     pub async fn high_watermark(&self, key: &ShareKey) -> Result<Offset, ErrorCode> {
         let image = self.host.published.image();
-        let topic = image
-            .topic_by_id(key.topic_id)
+        image
+            .partition(key.topic_id, key.partition)
             .ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        let leader = topic
-            .partition(key.partition)
-            .ok_or(ErrorCode::UnknownTopicOrPartition)?
-            .leader;
-        if leader == self.host.node_id {
-            let replica = self.host.replicas.find(&image, key.topic_id, key.partition)?;
-            return Ok(replica.latest(FetchIsolation::HighWatermark)?.offset);
+        let leader = Leader::of(&image, (key.topic_id, key.partition))?.in_any_epoch();
+        // The leader may have restarted since its connection was last used.
+        for _ in 0..2 {
+            match self.brokers.offset(leader, CONSUMER, LATEST).await {
+                Err(ErrorCode::NetworkException) => {}
+                found => return found,
+            }
         }
-        let partition = ListOffsetsPartition {
-            partition_index: key.partition,
-            timestamp: LATEST,
-            ..Default::default()
-        };
-        let request = ListOffsetsRequest {
-            replica_id: -1,
-            topics: vec![ListOffsetsTopic {
-                name: topic.name.clone(),
-                partitions: vec![partition],
-            }],
-            ..Default::default()
-        };
-        let send = || self.send(leader, 7, &request);
-        let answer = match send().await {
-            Ok(answer) => answer,
-            // The leader may have restarted since this connection was last used.
-            Err(_) => send().await.map_err(|_| ErrorCode::LeaderNotAvailable)?,
-        };
-        let found = answer.topics.into_iter().flat_map(|topic| topic.partitions).next();
-        let found = found.ok_or(ErrorCode::UnknownServerError)?;
-        check(found.error_code, &None).map_err(|error| error.code)?;
-        Ok(found.offset)
-    }
-
-    pub(super) async fn send<Q: Request>(
-        &self,
-        broker: NodeId,
-        version: i16,
-        request: &Q,
-    ) -> Result<Q::Answer, ErrorCode> {
-        let new_pool = || {
-            let permits = Semaphore::new(CONNECTIONS);
-            let idle = Mutex::default();
-            Arc::new(Pool { permits, idle })
-        };
-        let key = (broker, Q::KEY);
-        let pool = self.brokers.entry(key).or_insert_with(new_pool).clone();
-        let sending = async {
-            let _permit = pool.permits.acquire().await.ok()?;
-            let idle = pool.idle.lock().pop();
-            let client_id = || format!("broker-{}-share-state", self.host.node_id);
-            let mut connection = idle.unwrap_or_else(|| RemoteBroker::new(broker, client_id()));
-            let image = self.host.published.image();
-            let config = (self.host.config)();
-            let asking = connection.ask(&image, &config, |_| version, request);
-            let answer = self.host.published.unless_fenced(broker, asking).await;
-            pool.idle.lock().push(connection);
-            answer.ok()
-        };
-        timeout(TIMEOUT, sending)
-            .await
-            .ok()
-            .flatten()
-            .ok_or(ErrorCode::CoordinatorNotAvailable)
+        Err(ErrorCode::LeaderNotAvailable)
     }
 }
 
@@ -263,7 +193,7 @@ fn check(code: i16, message: &Option<CompactString>) -> Result<(), ShareError> {
     }
 }
 
-/// A share partition whose leader was replaced or whose topic is gone must end, and a timeout leaves no time for retries.
+/// A share partition whose leader was replaced or whose topic is gone must end. After a timeout, no time is left.
 fn is_transient(error: ErrorCode) -> bool {
     use ErrorCode::{FencedLeaderEpoch, RequestTimedOut, UnknownTopicId, UnknownTopicOrPartition};
     error.is_retriable_except(&[

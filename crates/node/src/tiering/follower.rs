@@ -1,9 +1,10 @@
 //! Finds out where a follower begins whose next records the leader has only in remote storage. That is the end of a remote
 //! segment, because only there are the producers known.
 
+use crate::broker_pool::partitions::{Leader, check};
 use crate::replication::partition::Partition;
-use crate::tiering::topic_client::{EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, Leader};
-use crate::tiering::{JobError, RemoteLogManager, check};
+use crate::tiering::{JobError, RemoteLogManager};
+use ottla_client::client::partitions::{EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD};
 use ottla_decisions::metadata::MetadataVersion;
 use ottla_disk::log::TierBoundary;
 use ottla_disk::storage::{epoch_checkpoint, producer_snapshot};

@@ -3,11 +3,14 @@
 //! Each broker reads all partitions, so a new leader or replica knows its segments at once. The catalog changes only by
 //! what is read, also after this broker's own writes.
 
+use crate::broker_pool::User;
+use crate::broker_pool::partitions::{Leader, PartitionClient};
 use crate::replication::tier::Tier;
 use crate::services::Services;
-use crate::tiering::topic_client::{CONSUMER, EARLIEST, LATEST, Leader, TopicClient};
+use ottla_client::client::partitions::{EARLIEST, LATEST};
 use ottla_client::client::producer::partitioner;
 use ottla_client::client::requests;
+use ottla_client::client::requests::CONSUMER;
 use ottla_disk::storage::replace::replace;
 use ottla_messages::create_topics_request::CreateTopicsRequest;
 use ottla_records::batch::batches;
@@ -42,7 +45,7 @@ const MAX_BATCH_BYTES: usize = 16 << 20;
 pub struct MetadataTopic {
     services: Arc<Services>,
     tier: Arc<Tier>,
-    pub client: TopicClient,
+    pub client: PartitionClient,
     /// The partitions that were read to their end since the start.
     loaded: Mutex<BTreeSet<PartitionId>>,
     records_since_snapshot: AtomicUsize,
@@ -53,7 +56,11 @@ impl MetadataTopic {
         let snapshot = may_take_long(|| Catalog::from_snapshot(&std::fs::read(snapshot_path(&services)?).ok()?));
         *tier.catalog.lock() = snapshot.unwrap_or_default();
         MetadataTopic {
-            client: TopicClient::new(services.clone()),
+            client: PartitionClient {
+                user: User::Tiering,
+                pool: services.brokers.clone(),
+                replicas: services.partitions.replicas.clone(),
+            },
             services,
             tier,
             loaded: Mutex::default(),

@@ -11,7 +11,6 @@ mod copy;
 mod expiry;
 mod follower;
 mod metadata_topic;
-mod topic_client;
 
 use crate::replication::partition::Partition;
 use crate::replication::quota::Limit;
@@ -312,12 +311,4 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ErrorCode> + Send + 'static,
 ) -> Result<T, ErrorCode> {
     spawn_blocking(work).await.unwrap_or(Err(ErrorCode::UnknownServerError))
-}
-
-fn check(code: i16) -> Result<(), ErrorCode> {
-    if code == 0 {
-        Ok(())
-    } else {
-        Err(ErrorCode::from_code(code))
-    }
 }

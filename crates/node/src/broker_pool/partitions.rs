@@ -1,36 +1,28 @@
 //! Reads and writes partitions at their leaders: directly on this broker, and through the inter-broker listener on others.
 
+use crate::broker_pool::{BrokerPool, User};
 use crate::replication::partition::{FetchIsolation, Partition};
-use crate::services::Services;
-use crate::tiering::{blocking, check};
+use crate::replication::replicas::Replicas;
 use bytes::Bytes;
-use ottla_client::peers::broker::RemoteBroker;
+use ottla_client::client::partitions::LATEST;
+use ottla_client::client::requests::{self, ANY_EPOCH};
 use ottla_decisions::metadata::{Image, MetadataVersion};
 use ottla_messages::Request;
-use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use ottla_messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
-use ottla_messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use ottla_messages::fetch_request::FetchPartition;
+use ottla_messages::list_offsets_request::ListOffsetsRequest;
 use ottla_messages::writer::Records;
-use ottla_system::locks::Mutex;
+use ottla_system::spawn_blocking;
 use ottla_tier::segment::PartitionKey;
 use ottla_types::clock::milliseconds;
 use ottla_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use std::sync::Arc;
-use tokio::time::timeout;
-
-/// Special timestamps of ListOffsets.
-pub const LATEST: i64 = -1;
-pub const EARLIEST: i64 = -2;
-pub const EARLIEST_LOCAL: i64 = -4;
-pub const EARLIEST_PENDING_UPLOAD: i64 = -6;
-/// The replica id of a consumer.
-pub const CONSUMER: NodeId = -1;
 
 const TIMEOUT_MS: i32 = 5_000;
 const FETCH_BYTES: i32 = 1 << 20;
-/// Each release of Kafka with tiered storage serves this version.
-const PRODUCE_VERSION: i16 = 9;
-const MAX_IDLE_CONNECTIONS: usize = 64;
+/// Each release of Kafka with tiered storage serves this version of Produce.
+const PRODUCE_BY_NAME: i16 = 9;
+/// The first version that names topics by id.
+const PRODUCE_BY_ID: i16 = 13;
 
 /// A partition and its leader.
 #[derive(Clone, Copy)]
@@ -50,22 +42,24 @@ impl Leader {
             epoch: known.leader_epoch,
         })
     }
-}
 
-/// Each call makes one attempt.
-pub struct TopicClient {
-    services: Arc<Services>,
-    idle: Mutex<Vec<RemoteBroker>>,
-}
-
-impl TopicClient {
-    pub fn new(services: Arc<Services>) -> TopicClient {
-        TopicClient {
-            services,
-            idle: Mutex::default(),
+    /// The same broker, for as long as it leads.
+    pub fn in_any_epoch(self) -> Leader {
+        Leader {
+            epoch: ANY_EPOCH,
+            ..self
         }
     }
+}
 
+/// Each call makes one attempt. A broker that does not answer causes NETWORK_EXCEPTION.
+pub struct PartitionClient {
+    pub user: User,
+    pub pool: Arc<BrokerPool>,
+    pub replicas: Arc<Replicas>,
+}
+
+impl PartitionClient {
     pub async fn offset(&self, leader: Leader, replica_id: NodeId, at: i64) -> Result<Offset, ErrorCode> {
         self.offsets(&[leader], replica_id, at).await?[0]
     }
@@ -84,19 +78,11 @@ impl TopicClient {
             };
             return Ok(leaders.iter().map(offset).collect());
         }
-        let partitions = leaders.iter().map(|leader| ListOffsetsPartition {
-            partition_index: leader.key.1,
-            current_leader_epoch: leader.epoch,
-            timestamp: at,
-        });
+        let partitions = leaders.iter().map(|leader| (leader.key.1, leader.epoch));
         let request = ListOffsetsRequest {
             replica_id,
-            topics: vec![ListOffsetsTopic {
-                name: self.name_of(leaders[0])?,
-                partitions: partitions.collect(),
-            }],
             timeout_ms: TIMEOUT_MS,
-            ..ListOffsetsRequest::default()
+            ..requests::list_offsets_of(&self.name_of(leaders[0])?, partitions, at)
         };
         let response = self
             .ask(
@@ -127,31 +113,20 @@ impl TopicClient {
                 log.read_intact(offset..log.high_watermark())
                     .map_err(|error| partition.read_failed(error, offset))
             };
-            return blocking(read).await;
+            return spawn_blocking(read).await.unwrap_or(Err(ErrorCode::UnknownServerError));
         }
-        let request = FetchRequest {
-            topics: vec![FetchTopic {
-                topic_id: leader.key.0,
-                partitions: vec![FetchPartition {
-                    partition: leader.key.1,
-                    current_leader_epoch: leader.epoch,
-                    fetch_offset: offset,
-                    partition_max_bytes: FETCH_BYTES,
-                    ..FetchPartition::default()
-                }],
-                ..FetchTopic::default()
-            }],
-            ..FetchRequest::default()
+        let partition = FetchPartition {
+            current_leader_epoch: leader.epoch,
+            ..requests::fetch_from(leader.key.1, offset, FETCH_BYTES)
         };
+        // These versions name the topic by its id.
+        let request = requests::fetch("", leader.key.0, partition);
         let response = self
             .ask(leader.broker, MetadataVersion::replica_fetch_version, &request)
             .await?;
         let found = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
         let found = found.ok_or(ErrorCode::UnknownServerError)?;
-        check(found.error_code).map(|()| match found.records {
-            Some(Records::Bytes(records)) => records,
-            _ => Bytes::new(),
-        })
+        check(found.error_code).map(|()| Records::received(found.records))
     }
 
     /// Appends a batch, and waits until all in-sync replicas have it.
@@ -162,20 +137,13 @@ impl TopicClient {
                 .append_and_commit(batch, milliseconds(TIMEOUT_MS))
                 .await;
         }
-        let request = ProduceRequest {
-            acks: -1,
-            timeout_ms: TIMEOUT_MS,
-            topic_data: vec![TopicProduceData {
-                name: self.name_of(leader)?,
-                partition_data: vec![PartitionProduceData {
-                    index: leader.key.1,
-                    records: Some(Records::Bytes(batch)),
-                }],
-                ..TopicProduceData::default()
-            }],
-            ..ProduceRequest::default()
+        let request = requests::produce(&self.name_of(leader)?, leader.key.0, leader.key.1, batch, TIMEOUT_MS);
+        let version = if self.user == User::Tiering {
+            PRODUCE_BY_NAME
+        } else {
+            PRODUCE_BY_ID
         };
-        let response = self.ask(leader.broker, |_| PRODUCE_VERSION, &request).await?;
+        let response = self.ask(leader.broker, |_| version, &request).await?;
         let result = response
             .responses
             .iter()
@@ -187,39 +155,36 @@ impl TopicClient {
     pub async fn ask<Q: Request>(
         &self,
         broker: NodeId,
-        version: fn(MetadataVersion) -> i16,
+        version: impl FnOnce(MetadataVersion) -> i16,
         request: &Q,
     ) -> Result<Q::Answer, ErrorCode> {
-        let image = self.services.metadata.image();
-        let config = self.services.metadata.config();
-        let idle = self.idle.lock().extract_if(.., |idle| idle.id == broker).next();
-        let mut peer = idle.unwrap_or_else(|| RemoteBroker::new(broker, format!("broker-{}-tiering", config.node_id)));
-        let answer = timeout(milliseconds(TIMEOUT_MS), peer.ask(&image, &config, version, request)).await;
-        let mut idle = self.idle.lock();
-        let Ok(Ok(answer)) = answer else {
-            idle.retain(|idle| idle.id != broker);
-            return Err(ErrorCode::NetworkException);
-        };
-        idle.insert(0, peer);
-        idle.truncate(MAX_IDLE_CONNECTIONS);
-        Ok(answer)
+        let answer = self.pool.ask(self.user, broker, version, request).await;
+        answer.map_err(|_| ErrorCode::NetworkException)
     }
 
     fn is_here(&self, leader: Leader) -> bool {
-        leader.broker == self.services.metadata.node_id
+        leader.broker == self.pool.node_id
     }
 
     fn partition(&self, Leader { key, epoch, .. }: Leader) -> Result<Arc<Partition>, ErrorCode> {
-        let partition = self.services.partitions.replicas.find_existing(key.0, key.1)?;
+        let partition = self.replicas.find_existing(key.0, key.1)?;
         partition.role().check_leadership(epoch).map(|_| partition)
     }
 
     fn name_of(&self, leader: Leader) -> Result<compact_str::CompactString, ErrorCode> {
-        let image = self.services.metadata.image();
+        let image = self.pool.published.image();
         Ok(image
             .topic_by_id(leader.key.0)
             .ok_or(ErrorCode::UnknownTopicId)?
             .name
             .clone())
+    }
+}
+
+pub fn check(code: i16) -> Result<(), ErrorCode> {
+    if code == 0 {
+        Ok(())
+    } else {
+        Err(ErrorCode::from_code(code))
     }
 }
