@@ -3,7 +3,7 @@
 use crate::Settings;
 use crate::topics::in_the;
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::offsets::{self, StableOffsets};
+use ottla_client::client::offsets::{self, GroupOffset, StableOffsets};
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{Client, requests};
 use ottla_types::{ErrorCode, Offset};
@@ -151,29 +151,35 @@ async fn follow_one(
     Ok(Some(state))
 }
 
-/// The offsets to commit, and the state of the group after that.
+/// The offsets to commit in the target, and the state of the group after that.
 fn plan(
-    wanted: StableOffsets,
-    present: &StableOffsets,
+    source: StableOffsets,
+    target: &StableOffsets,
     ends: &Ends,
 ) -> (GroupState, BTreeMap<TopicPartition, (Offset, String)>) {
     let (mut state, mut changes) = (GroupState::Ready, BTreeMap::new());
-    for (partition, wanted) in wanted {
-        let present = present.get(&partition);
-        let (Some((offset, metadata)), None | Some(Some(_))) = (wanted, present) else {
-            state = GroupState::InTransaction;
-            continue;
+    for (partition, in_source) in source {
+        let (offset, metadata, present) = match (in_source, target.get(&partition)) {
+            (GroupOffset::InTransaction, _) | (_, Some(GroupOffset::InTransaction)) => {
+                state = GroupState::InTransaction;
+                continue;
+            }
+            (GroupOffset::Stable(offset, metadata), None) => (offset, metadata, None),
+            (GroupOffset::Stable(offset, metadata), Some(GroupOffset::Stable(present, its_metadata))) => {
+                (offset, metadata, Some((*present, its_metadata)))
+            }
         };
-        let present = present.and_then(Option::as_ref);
         // A consumer would reset an offset beyond the end.
-        let capped = (offset.min(ends[&partition]), metadata);
-        if state == GroupState::Ready && present.is_some_and(|(present, _)| *present > offset) {
+        let capped = offset.min(ends[&partition]);
+        if state == GroupState::Ready && present.is_some_and(|(present, _)| present > offset) {
             state = GroupState::Ahead(partition.clone());
-        } else if state == GroupState::Ready && capped.0 < offset {
+        } else if state == GroupState::Ready && capped < offset {
             state = GroupState::Behind;
         }
-        if present.is_none_or(|present| present.0 <= capped.0 && *present != capped) {
-            changes.insert(partition, capped);
+        // An offset in the target is never lowered.
+        let is_news = |(present, its_metadata)| present < capped || (present == capped && its_metadata != &metadata);
+        if present.is_none_or(is_news) {
+            changes.insert(partition, (capped, metadata));
         }
     }
     (state, changes)

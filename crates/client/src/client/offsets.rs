@@ -25,8 +25,15 @@ pub struct Committed {
     pub leader_epoch: Option<i32>,
 }
 
-/// Offsets with their metadata. `None` stands for one that an open transaction may replace.
-pub type StableOffsets = BTreeMap<TopicPartition, Option<(i64, String)>>;
+/// What a group has for a partition, if open transactions are respected.
+pub enum GroupOffset {
+    /// An offset with its metadata.
+    Stable(i64, String),
+    /// An open transaction may replace the offset.
+    InTransaction,
+}
+
+pub type StableOffsets = BTreeMap<TopicPartition, GroupOffset>;
 
 /// One partition of an OffsetFetch response, in any version.
 struct Fetched {
@@ -45,7 +52,10 @@ pub async fn committed(client: &mut Client, group: &str) -> Result<BTreeMap<Topi
 pub async fn stable(client: &mut Client, group: &str) -> Result<StableOffsets, ClientError> {
     let all = fetch(client, group, true).await?.into_iter();
     let all = all.filter(|(_, fetched)| fetched.committed.offset >= 0 || fetched.error_code != 0);
-    let stable = |fetched: Fetched| (fetched.error_code == 0).then_some((fetched.committed.offset, fetched.metadata));
+    let stable = |fetched: Fetched| match fetched.error_code {
+        0 => GroupOffset::Stable(fetched.committed.offset, fetched.metadata),
+        _ => GroupOffset::InTransaction,
+    };
     Ok(all.map(|(partition, fetched)| (partition, stable(fetched))).collect())
 }
 
