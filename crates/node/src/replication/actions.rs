@@ -15,7 +15,7 @@ use ottla_types::{ErrorCode, Offset, Timestamp};
 use tracing::{error, info, warn};
 
 /// Truncations count as the fetcher's, because that is the logger under which Kafka has them.
-const FETCHER: &str = "ottla_node::fetcher";
+const FETCHER: &str = "ottla::fetcher";
 
 /// What is left to do when all actions of an event are carried out.
 pub(super) enum Outcome {
