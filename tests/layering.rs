@@ -109,10 +109,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "quorum",
         ],
     ),
-    (
-        "broker_pool",
-        &["client", "metadata", "peers", "quorum", "replication", "tier"],
-    ),
+    ("broker_pool", &["client", "metadata", "peers", "quorum", "replication"]),
     ("peers", &["auth", "metadata"]),
     ("fetcher", &["metadata", "peers", "replication"]),
     ("replication", &["auth", "log", "metadata", "reset_memory", "tier"]),

@@ -5,7 +5,7 @@ use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic, ForgottenTopic};
 use ottla_messages::fetch_response::FetchResponse;
-use ottla_types::{LeaderEpoch, Offset, Uuid};
+use ottla_types::{LeaderEpoch, Offset, PartitionKey, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The first version of Fetch with topic ids.
@@ -24,7 +24,7 @@ pub(crate) struct SourcePartition {
 pub(crate) struct Session {
     /// Sorted by name.
     partitions: Vec<SourcePartition>,
-    by_id: BTreeMap<(Uuid, i32), usize>,
+    by_id: BTreeMap<PartitionKey, usize>,
     /// The partitions that are fetched.
     offsets: BTreeMap<usize, Offset>,
     changed: BTreeSet<usize>,

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use ottla_records::BatchSpec;
 use ottla_records::control::EndMarker;
 use ottla_system::locks::Mutex;
-use ottla_types::{Offset, PartitionId, ProducerId, Uuid};
+use ottla_types::{Offset, PartitionKey, ProducerId};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -18,7 +18,7 @@ pub struct ResetMemory {
     /// The GUID of the schema for each id.
     pub(crate) schemas: Mutex<BTreeMap<i32, u128>>,
     /// The offset up to which each partition was emptied.
-    cleared: Mutex<BTreeMap<(Uuid, PartitionId), Offset>>,
+    cleared: Mutex<BTreeMap<PartitionKey, Offset>>,
 }
 
 impl ResetMemory {
@@ -30,12 +30,12 @@ impl ResetMemory {
         self.min_producer_id.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn note_cleared(&self, partition: (Uuid, PartitionId), end: Offset) {
+    pub(crate) fn note_cleared(&self, partition: PartitionKey, end: Offset) {
         self.cleared.lock().insert(partition, end);
     }
 
     /// Consumers go on from here. With OFFSET_OUT_OF_RANGE, they could jump to the end and miss new records.
-    pub(crate) fn cleared_until(&self, partition: (Uuid, PartitionId)) -> Option<Offset> {
+    pub(crate) fn cleared_until(&self, partition: PartitionKey) -> Option<Offset> {
         self.cleared.lock().get(&partition).copied()
     }
 

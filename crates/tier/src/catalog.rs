@@ -1,9 +1,9 @@
 //! All remote segments of the cluster: the state that the records of `__remote_log_metadata` build.
 
 use crate::records::{self, Event, State};
-use crate::segment::{PartitionKey, RemoteSegment};
+use crate::segment::RemoteSegment;
 use bytes::{Buf, BufMut};
-use ottla_types::{Offset, PartitionId, Uuid};
+use ottla_types::{Offset, PartitionId, PartitionKey, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! Runs one kind of work for the partitions that need it.
 
-use crate::segment::PartitionKey;
 use ottla_system::locks::Mutex;
 use ottla_system::{Tasks, critical_task};
+use ottla_types::PartitionKey;
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::pin::Pin;

@@ -1,6 +1,6 @@
 //! The records of `__remote_log_metadata`, in Kafka's format. They have no keys.
 
-use crate::segment::{PartitionKey, RemoteSegment};
+use crate::segment::RemoteSegment;
 use bytes::Bytes;
 use ottla_disk::storage::epoch_checkpoint::EpochEntry;
 use ottla_messages::Message;
@@ -9,7 +9,7 @@ use ottla_messages::remote_log_segment_metadata_update_record::{
     self as changed, RemoteLogSegmentMetadataUpdateRecord,
 };
 use ottla_messages::wire::Reader;
-use ottla_types::{NodeId, Timestamp, Uuid};
+use ottla_types::{NodeId, PartitionKey, Timestamp, Uuid};
 
 const FRAME_VERSION: u8 = 1;
 

@@ -2,11 +2,8 @@
 
 use compact_str::CompactString;
 use ottla_disk::storage::epoch_checkpoint::EpochEntry;
-use ottla_types::{LeaderEpoch, NodeId, Offset, PartitionId, Timestamp, Uuid};
+use ottla_types::{LeaderEpoch, NodeId, Offset, PartitionId, PartitionKey, Timestamp, Uuid};
 use std::fmt;
-
-/// Topic id and partition number.
-pub type PartitionKey = (Uuid, PartitionId);
 
 /// One copy of a segment. Replicas roll at different offsets, so the copies of different leaders overlap.
 #[derive(Clone, Debug, PartialEq, Eq)]

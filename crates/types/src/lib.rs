@@ -27,6 +27,8 @@ pub type Timestamp = i64;
 pub type NodeId = i32;
 /// Index of a partition within its topic, from 0.
 pub type PartitionId = i32;
+/// Identifies a partition in the cluster: its topic id and its index.
+pub type PartitionKey = (Uuid, PartitionId);
 /// Identifies an idempotent or transactional producer. It is assigned by InitProducerId.
 pub type ProducerId = i64;
 /// Increases for a producer id to fence older instances of the producer.

@@ -5,7 +5,7 @@ use crate::controller::log_offers::LogOffer;
 use crate::controller::restarts::DisplacedLeaders;
 use crate::metadata::{Image, MetadataRecord};
 use ottla_types::clock::Uptime;
-use ottla_types::{NodeId, Offset, PartitionId, Uuid};
+use ottla_types::{NodeId, Offset, PartitionKey};
 use std::collections::BTreeMap;
 
 /// A change of the broker state that is not in the log. Commands return notes in their `Outcome`, and
@@ -17,7 +17,7 @@ pub enum Note {
     /// The broker has offered its log for a partition without a leader.
     Offered {
         broker: NodeId,
-        partition: (Uuid, PartitionId),
+        partition: PartitionKey,
         offer: LogOffer,
     },
     /// The broker has read the metadata log up to this offset.
@@ -42,7 +42,7 @@ pub(super) struct BrokerState {
     /// End of the log when the broker's controlled shutdown began.
     pub shutdown_at: Option<Offset>,
     /// The latest offer for each of its replicas since it has registered.
-    pub offers: BTreeMap<(Uuid, PartitionId), LogOffer>,
+    pub offers: BTreeMap<PartitionKey, LogOffer>,
 }
 
 /// The sessions and states of all brokers.

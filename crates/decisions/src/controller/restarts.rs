@@ -7,7 +7,7 @@ use crate::controller::elections::MAX_ELECTIONS_PER_ROUND;
 use crate::controller::{Controller, Note, Outcome};
 use crate::metadata::{Image, MetadataRecord};
 use ottla_types::clock::Uptime;
-use ottla_types::{NodeId, PartitionId, Uuid};
+use ottla_types::{NodeId, PartitionKey};
 use std::collections::BTreeMap;
 
 const DELAY_MS: i64 = 15_000;
@@ -15,7 +15,7 @@ const DELAY_MS: i64 = 15_000;
 const STABLE_RUN_MS: i64 = 300_000;
 
 /// For some brokers, the partitions that prefer them but have another leader.
-pub type DisplacedLeaders = BTreeMap<NodeId, Vec<(Uuid, PartitionId)>>;
+pub type DisplacedLeaders = BTreeMap<NodeId, Vec<PartitionKey>>;
 
 /// The recent history of each broker.
 pub(super) struct Restarts {
@@ -133,7 +133,7 @@ impl Controller {
         }
     }
 
-    fn partitions_preferring(&self, broker: NodeId) -> Vec<(Uuid, PartitionId)> {
+    fn partitions_preferring(&self, broker: NodeId) -> Vec<PartitionKey> {
         let topics = self.image().topics().flat_map(|topic| {
             let partitions = topic.partitions().iter();
             let preferring = partitions.filter(|partition| partition.preferred_leader() == broker);

@@ -2,7 +2,7 @@
 
 use crate::metadata::{ConfigResource, Image, Topic};
 use compact_str::CompactString;
-use ottla_types::{NodeId, PartitionId, Uuid};
+use ottla_types::{NodeId, PartitionKey, Uuid};
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ pub struct Changes {
     /// The topics in their last state before the deletion.
     pub topics_deleted: Vec<Arc<Topic>>,
     /// Partitions that were created or changed, by topic id and index. Partitions of deleted topics are not included.
-    pub partitions: BTreeSet<(Uuid, PartitionId)>,
+    pub partitions: BTreeSet<PartitionKey>,
     /// Resources whose dynamic configs were set or removed, including those of deleted topics.
     pub configs: BTreeSet<ConfigResource>,
     /// Brokers whose registration was added, changed or removed. Fencing and unfencing count as changes.

@@ -9,9 +9,7 @@ use crate::api_common::share_consumers::{
 };
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
-use crate::share_fetch::{
-    self, CLOSE, Conditions, DuePartitions, FetchLimits, OPEN, SessionUpdate, Source, TopicPartition,
-};
+use crate::share_fetch::{self, CLOSE, Conditions, DuePartitions, FetchLimits, OPEN, SessionUpdate, Source};
 use bytes::Bytes;
 use ottla_decisions::share::{AcquireLimits, ShareError};
 use ottla_messages::Failing;
@@ -20,8 +18,8 @@ use ottla_messages::share_fetch_response::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchResponse, ShareFetchableTopicResponse,
 };
 use ottla_messages::writer::Records;
-use ottla_types::ErrorCode;
 use ottla_types::clock::milliseconds;
+use ottla_types::{ErrorCode, PartitionKey};
 use std::collections::BTreeMap;
 
 /// The value of `share_acquire_mode` with which `max_records` is a strict limit.
@@ -90,7 +88,7 @@ async fn answer(
     })
 }
 
-fn session_update(request: &ShareFetchRequest, added: Vec<TopicPartition>, conditions: Conditions) -> SessionUpdate {
+fn session_update(request: &ShareFetchRequest, added: Vec<PartitionKey>, conditions: Conditions) -> SessionUpdate {
     let forgotten = request.forgotten_topics_data.iter();
     let forgotten = forgotten.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)));
     SessionUpdate {
@@ -150,7 +148,7 @@ fn response(
     cx: &Context,
     metadata: &Metadata,
     sources: Vec<Source>,
-    acknowledged: &BTreeMap<TopicPartition, Result<(), ShareError>>,
+    acknowledged: &BTreeMap<PartitionKey, Result<(), ShareError>>,
 ) -> ShareFetchResponse {
     let image = metadata.image();
     let mut leaders = Leaders::new(metadata, &cx.peer, &image);
@@ -196,7 +194,7 @@ fn fetched(source: Source) -> PartitionData {
     partition
 }
 
-fn empty((_, partition_index): TopicPartition) -> PartitionData {
+fn empty((_, partition_index): PartitionKey) -> PartitionData {
     PartitionData {
         partition_index,
         records: Some(Records::Bytes(Bytes::new())),

@@ -3,12 +3,12 @@
 use crate::api_common::leaders::Leaders;
 use crate::services::Metadata;
 use crate::session::context::Context;
-use crate::share_fetch::{MemberKey, PendingWrites, SharePartitionManager, TopicPartition};
+use crate::share_fetch::{MemberKey, PendingWrites, SharePartitionManager};
 use compact_str::CompactString;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
 use ottla_decisions::share::{Acknowledgement, ShareError, ShareKey, ShareSettings};
-use ottla_types::{ErrorCode, LeaderEpoch, NodeId, Uuid};
+use ottla_types::{ErrorCode, LeaderEpoch, NodeId, PartitionKey, Uuid};
 use std::collections::{BTreeMap, HashMap};
 
 /// Maximum length of a member id: that of a UUID with dashes.
@@ -17,7 +17,7 @@ const MAX_MEMBER_ID_LENGTH: usize = 36;
 const MAX_GROUP_ID_LENGTH: usize = 255;
 
 /// The acknowledgements in a request, by partition. If a partition is named twice, its last entry counts.
-pub type Acknowledgements = BTreeMap<TopicPartition, Result<Vec<Acknowledgement>, ErrorCode>>;
+pub type Acknowledgements = BTreeMap<PartitionKey, Result<Vec<Acknowledgement>, ErrorCode>>;
 
 /// Limits of one request, because each of these takes much more memory than its few bytes.
 pub const MAX_PARTITIONS: usize = 50_000;
@@ -102,7 +102,7 @@ impl<'a> ShareConsumer<'a> {
     }
 
     /// The key of the share partition, if the partition exists and the client may read it.
-    pub fn share_key(&mut self, (topic_id, partition): TopicPartition) -> Result<ShareKey, ErrorCode> {
+    pub fn share_key(&mut self, (topic_id, partition): PartitionKey) -> Result<ShareKey, ErrorCode> {
         let topic = self.image.topic_by_id(topic_id).ok_or(ErrorCode::UnknownTopicId)?;
         let allows = || self.cx.allows(Operation::Read, Resource::Topic(&topic.name));
         if !*self.may_read.entry(topic_id).or_insert_with(allows) {
@@ -117,7 +117,7 @@ impl<'a> ShareConsumer<'a> {
         &mut self,
         sharing: &SharePartitionManager,
         acknowledgements: Acknowledgements,
-    ) -> impl Future<Output = BTreeMap<TopicPartition, Result<(), ShareError>>> + use<> {
+    ) -> impl Future<Output = BTreeMap<PartitionKey, Result<(), ShareError>>> + use<> {
         let apply = |(at, parsed): (_, Result<Vec<Acknowledgement>, ErrorCode>)| {
             let applied = || -> Result<Option<PendingWrites>, ShareError> {
                 let parsed = parsed.map_err(|code| ShareError::new(code, ""))?;
@@ -145,7 +145,7 @@ impl<'a> ShareConsumer<'a> {
 /// The current leader and its epoch, if the error says that this broker is not the leader. Otherwise both are 0.
 pub fn leader_hint(
     leaders: &mut Leaders<'_>,
-    (topic_id, index): TopicPartition,
+    (topic_id, index): PartitionKey,
     error_code: i16,
 ) -> (NodeId, LeaderEpoch) {
     match ErrorCode::from_code(error_code) {
@@ -157,7 +157,7 @@ pub fn leader_hint(
 }
 
 /// Groups the entries for partitions by their topic ids.
-pub fn by_topic<T>(partitions: impl IntoIterator<Item = (TopicPartition, T)>) -> BTreeMap<Uuid, Vec<T>> {
+pub fn by_topic<T>(partitions: impl IntoIterator<Item = (PartitionKey, T)>) -> BTreeMap<Uuid, Vec<T>> {
     let mut topics: BTreeMap<Uuid, Vec<T>> = BTreeMap::new();
     for ((topic_id, _), entry) in partitions {
         topics.entry(topic_id).or_default().push(entry);

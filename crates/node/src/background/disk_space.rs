@@ -6,7 +6,7 @@ use crate::replication::replica_manager::ReplicaManager;
 use ottla_decisions::metadata::directory;
 use ottla_disk::log::Dir;
 use ottla_system::{Instant, spawn_blocking};
-use ottla_types::{PartitionId, Uuid};
+use ottla_types::PartitionKey;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,12 +72,7 @@ pub async fn run(
 
 /// Reports the leaders as lost that have refused writes, so that the controller elects others. Their real log dir is
 /// reported again when the metadata shows that.
-fn hand_over(
-    manager: &ReplicaManager,
-    dir: &Arc<Dir>,
-    is_full: bool,
-    recent: &mut BTreeMap<(Uuid, PartitionId), Instant>,
-) {
+fn hand_over(manager: &ReplicaManager, dir: &Arc<Dir>, is_full: bool, recent: &mut BTreeMap<PartitionKey, Instant>) {
     recent.retain(|_, at| at.elapsed() < HANDOVER_INTERVAL);
     let refused = manager.brokers.refused_by_disk.lock().clone();
     for replica in refused {

@@ -15,7 +15,7 @@ use ottla_messages::alter_partition_request::{AlterPartitionRequest, BrokerState
 use ottla_messages::alter_partition_response::AlterPartitionResponse;
 use ottla_system::Instant;
 use ottla_types::clock::milliseconds;
-use ottla_types::{ErrorCode, NodeId, PartitionId, Uuid};
+use ottla_types::{ErrorCode, NodeId, PartitionKey};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -91,7 +91,7 @@ fn check_followers(replica_manager: &ReplicaManager) {
 }
 
 /// The proposals in one request. They are kept, so that each partition can tell whether the response is still current.
-type SentProposals = BTreeMap<(Uuid, PartitionId), (Arc<Partition>, IsrProposal)>;
+type SentProposals = BTreeMap<PartitionKey, (Arc<Partition>, IsrProposal)>;
 
 /// Sends all pending ISR changes. Changes that arrive meanwhile are left for the next call.
 async fn ask(replica_manager: &ReplicaManager, broker_epoch: i64, channel: &dyn ControllerChannel) {
@@ -106,7 +106,7 @@ async fn send(
     replica_manager: &ReplicaManager,
     broker_epoch: i64,
     channel: &dyn ControllerChannel,
-    partitions: &[(Uuid, PartitionId)],
+    partitions: &[PartitionKey],
 ) {
     let wanted = partitions.iter().filter_map(|&(topic_id, index)| {
         let partition = replica_manager.replicas.find_existing(topic_id, index).ok()?;
@@ -169,7 +169,7 @@ fn topics(asked: &SentProposals) -> Vec<TopicData> {
 }
 
 /// Processes the response. Returns the partitions whose request should be repeated.
-fn take_in(asked: &SentProposals, response: AlterPartitionResponse) -> Vec<(Uuid, PartitionId)> {
+fn take_in(asked: &SentProposals, response: AlterPartitionResponse) -> Vec<PartitionKey> {
     let mut again = Vec::new();
     let mut changes = BTreeMap::<_, Vec<_>>::new();
     for topic in response.topics {

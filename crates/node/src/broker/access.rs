@@ -14,7 +14,7 @@ use ottla_messages::streams_group_heartbeat_request::StreamsGroupHeartbeatReques
 use ottla_messages::{Message, Request};
 use ottla_system as system;
 use ottla_types::clock::ClockAdvances;
-use ottla_types::{NodeId, Offset, PartitionId, Uuid, topics};
+use ottla_types::{NodeId, Offset, PartitionId, PartitionKey, Uuid, topics};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -111,7 +111,7 @@ impl NodeAccess {
     }
 
     /// The partitions of a share session.
-    pub fn share_session(&self, group: CompactString, member: CompactString) -> Vec<(Uuid, PartitionId)> {
+    pub fn share_session(&self, group: CompactString, member: CompactString) -> Vec<PartitionKey> {
         self.0
             .coordinators
             .sharing

@@ -10,7 +10,7 @@ use crate::services::Services;
 use ottla_config::{BrokerConfig, LiveConfig, Properties};
 use ottla_decisions::metadata::{Changes, ConfigResource, Image, LeaderRecovery, feature};
 use ottla_security::tls;
-use ottla_types::{PartitionId, Uuid};
+use ottla_types::PartitionKey;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tracing::warn;
@@ -56,7 +56,7 @@ impl Changed {
     /// Counts new unclean leader elections. The published image is still the previous one, so the two can be compared.
     fn count_unclean_elections(&self, image: &Image, changes: &Changes) {
         let before = self.services.metadata.image();
-        let is_unclean = |(topic, index): &&(Uuid, PartitionId)| {
+        let is_unclean = |(topic, index): &&PartitionKey| {
             let recovers = |image: &Image| {
                 let partition = image.partition(*topic, *index);
                 partition.is_some_and(|partition| partition.leader_recovery == LeaderRecovery::Recovering)

@@ -12,9 +12,8 @@ use ottla_messages::fetch_request::FetchPartition;
 use ottla_messages::list_offsets_request::ListOffsetsRequest;
 use ottla_messages::writer::Records;
 use ottla_system::spawn_blocking;
-use ottla_tier::segment::PartitionKey;
 use ottla_types::clock::milliseconds;
-use ottla_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
+use ottla_types::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionKey};
 use std::sync::Arc;
 
 const TIMEOUT_MS: i32 = 5_000;

@@ -19,7 +19,7 @@ use ottla_disk::log::ActiveProducer;
 use ottla_system::blocking::may_take_long;
 use ottla_types::clock::SharedClock;
 use ottla_types::rules::{Rule, is_switched_on};
-use ottla_types::{Backoff, ErrorCode, Offset, PartitionId, ProducerEpoch, ProducerId, Uuid};
+use ottla_types::{Backoff, ErrorCode, Offset, PartitionId, PartitionKey, ProducerEpoch, ProducerId, Uuid};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -69,7 +69,7 @@ struct Open {
 }
 
 /// The partitions with a transaction whose check came too early.
-type Waiting = BTreeSet<(Uuid, PartitionId)>;
+type Waiting = BTreeSet<PartitionKey>;
 
 /// The transactions that were open when the broker started.
 pub struct OpenTransactions {

@@ -12,11 +12,8 @@ use crate::replication::partition::Writer;
 use ottla_messages::fetch_response::PartitionData;
 use ottla_messages::writer::Records;
 use ottla_types::clock::Uptime;
-use ottla_types::{Backoff, ErrorCode, LeaderEpoch, Offset, PartitionId, Uuid};
+use ottla_types::{Backoff, ErrorCode, LeaderEpoch, Offset, PartitionKey};
 use std::collections::{BTreeSet, HashMap};
-
-/// Topic id and partition number.
-pub type Key = (Uuid, PartitionId);
 
 /// Pause after the first failure. The maximum is `replica.fetch.backoff.ms`.
 const FIRST_PAUSE_MS: u64 = 25;
@@ -114,15 +111,15 @@ pub fn pause(failures: u32, max_ms: i64) -> i64 {
 /// All partitions of one fetcher.
 #[derive(Default)]
 pub struct Followed {
-    partitions: HashMap<Key, FollowedPartition>,
+    partitions: HashMap<PartitionKey, FollowedPartition>,
     /// Partitions whose log must still be looked up, with `FollowedPartition::due`.
-    waiting: BTreeSet<(Uptime, Key)>,
+    waiting: BTreeSet<(Uptime, PartitionKey)>,
     /// Partitions that may have changed since the last request.
-    touched: BTreeSet<Key>,
+    touched: BTreeSet<PartitionKey>,
     /// Partitions that may not be awaited.
-    behind: BTreeSet<Key>,
+    behind: BTreeSet<PartitionKey>,
     /// Partitions that are behind, and not fetched at the moment.
-    held_back: BTreeSet<Key>,
+    held_back: BTreeSet<PartitionKey>,
     /// See `ONE_AT_A_TIME_MS`.
     one_at_a_time_until: Option<Uptime>,
     /// How often such a time has begun.
@@ -130,14 +127,14 @@ pub struct Followed {
     /// Counts the responses that brought records.
     responses_with_records: u64,
     /// Partitions that are not fetched until their job has ended.
-    jobs: HashMap<Key, JobId>,
+    jobs: HashMap<PartitionKey, JobId>,
     last_job: JobId,
     last_job_began: Uptime,
 }
 
 impl Followed {
     /// Follows a partition in this leader epoch. If the epoch is new, the log is looked up again.
-    pub fn follow(&mut self, key: Key, leader_epoch: LeaderEpoch, is_in_isr: bool) {
+    pub fn follow(&mut self, key: PartitionKey, leader_epoch: LeaderEpoch, is_in_isr: bool) {
         if let Some(one) = self.of(&key, leader_epoch) {
             if std::mem::replace(&mut one.is_in_isr, is_in_isr) && !is_in_isr {
                 one.has_caught_up = false;
@@ -163,7 +160,7 @@ impl Followed {
     }
 
     /// Stops following a partition. The next request tells the leader to remove it from the fetch session.
-    pub fn leave(&mut self, key: &Key) {
+    pub fn leave(&mut self, key: &PartitionKey) {
         if let Some(one) = self.partitions.remove(key) {
             self.waiting.remove(&(one.due, *key));
         }
@@ -173,7 +170,7 @@ impl Followed {
     }
 
     /// Pauses a partition until `found`, `done` or `failed`. `None` if it is no longer followed in this leader epoch.
-    pub fn begin_job(&mut self, key: &Key, leader_epoch: LeaderEpoch, now: Uptime) -> Option<JobId> {
+    pub fn begin_job(&mut self, key: &PartitionKey, leader_epoch: LeaderEpoch, now: Uptime) -> Option<JobId> {
         let due = self.of(key, leader_epoch)?.due;
         self.waiting.remove(&(due, *key));
         self.touched.insert(*key);
@@ -183,16 +180,16 @@ impl Followed {
     }
 
     /// Whether a job still counts. It does not once its partition was left, or has to be looked up again.
-    pub fn has_job(&self, key: &Key, job: JobId) -> bool {
+    pub fn has_job(&self, key: &PartitionKey, job: JobId) -> bool {
         self.jobs.get(key) == Some(&job)
     }
 
     /// Whether commits may wait for this replica.
-    pub fn is_awaited(&self, key: &Key) -> bool {
+    pub fn is_awaited(&self, key: &PartitionKey) -> bool {
         self.partitions.get(key).is_some_and(FollowedPartition::is_awaited)
     }
 
-    fn is_paused(&self, key: &Key) -> bool {
+    fn is_paused(&self, key: &PartitionKey) -> bool {
         self.held_back.contains(key) || self.jobs.contains_key(key)
     }
 
@@ -203,7 +200,7 @@ impl Followed {
     }
 
     /// Drops the state of a log.
-    fn look_up_at(&mut self, key: &Key, due: Uptime) {
+    fn look_up_at(&mut self, key: &PartitionKey, due: Uptime) {
         let Some(one) = self.partitions.get_mut(key) else {
             return;
         };
@@ -220,7 +217,7 @@ impl Followed {
     }
 
     /// Logs that must be looked up. Those that have waited longest come first, so that failing ones cannot starve the others.
-    pub fn unknown(&self, now: Uptime) -> Vec<(Key, LeaderEpoch)> {
+    pub fn unknown(&self, now: Uptime) -> Vec<(PartitionKey, LeaderEpoch)> {
         let due = self.waiting.iter().take_while(|(due, _)| *due <= now);
         let due = due.filter_map(|(_, key)| Some((*key, self.partitions.get(key)?.leader_epoch)));
         due.take(MAX_ADDED).collect()
@@ -238,7 +235,7 @@ impl Followed {
     }
 
     /// Notes that a partition has appended to a saturated disk, and returns how that counts there.
-    pub fn note_saturation(&mut self, key: &Key, now: Uptime) -> Writer<'static> {
+    pub fn note_saturation(&mut self, key: &PartitionKey, now: Uptime) -> Writer<'static> {
         if self.is_awaited(key) {
             return Writer::Follower;
         }
@@ -255,10 +252,10 @@ impl Followed {
     ///
     /// On a saturated disk, only the partition goes on that is closest to its end. If all shared the disk, none might gain
     /// on its leader. Each that joins the ISR makes producers with `acks=all` wait for this disk, which leaves room for the next.
-    pub fn hold_back(&mut self, throttled: Option<impl Fn(&Key) -> bool>, now: Uptime) -> bool {
+    pub fn hold_back(&mut self, throttled: Option<impl Fn(&PartitionKey) -> bool>, now: Uptime) -> bool {
         let mut held_back = BTreeSet::new();
         if let Some(throttled) = throttled {
-            let lags = |key: &Key| self.partitions.get(key).is_some_and(|one| !one.is_awaited());
+            let lags = |key: &PartitionKey| self.partitions.get(key).is_some_and(|one| !one.is_awaited());
             held_back.extend(self.behind.iter().filter(|key| throttled(key) && lags(key)));
         }
         let is_throttled = !held_back.is_empty();
@@ -275,7 +272,7 @@ impl Followed {
 
     /// The order in which partitions catch up on a saturated disk: the one that is at it, then those whose disk is not known
     /// yet, then by their lag. `None` if the partition need not wait for others, for example because its disk keeps up.
-    fn rank(&self, key: &Key) -> Option<(bool, bool, Offset)> {
+    fn rank(&self, key: &PartitionKey) -> Option<(bool, bool, Offset)> {
         let one = self.partitions.get(key)?;
         let is_saturated = one.saturated_in == self.saturations;
         let lag = one
@@ -286,7 +283,7 @@ impl Followed {
 
     /// All partitions to fetch. Those that have waited longest for records come first. The leader fills its response in
     /// this order, so no partition starves.
-    pub fn all(&mut self) -> Vec<(Key, RequestedPartition)> {
+    pub fn all(&mut self) -> Vec<(PartitionKey, RequestedPartition)> {
         self.touched.clear();
         let known = self.partitions.iter();
         let known = known.filter(|(key, _)| !self.is_paused(key));
@@ -298,15 +295,15 @@ impl Followed {
     }
 
     /// Changes since the last request to this leader; `None` for partitions that are not fetched any more.
-    pub fn changes(&mut self) -> Vec<(Key, Option<RequestedPartition>)> {
+    pub fn changes(&mut self) -> Vec<(PartitionKey, Option<RequestedPartition>)> {
         let touched = std::mem::take(&mut self.touched).into_iter();
-        let known = |key: &Key| self.partitions.get(key).filter(|_| !self.is_paused(key));
-        let asked = |key: &Key| known(key).and_then(FollowedPartition::asked);
+        let known = |key: &PartitionKey| self.partitions.get(key).filter(|_| !self.is_paused(key));
+        let asked = |key: &PartitionKey| known(key).and_then(FollowedPartition::asked);
         touched.map(|key| (key, asked(&key))).collect()
     }
 
     /// Interprets a response by the current state, which may have changed since the request.
-    pub fn read(&mut self, key: &Key, asked: &RequestedPartition, answer: PartitionData) -> NextAction {
+    pub fn read(&mut self, key: &PartitionKey, asked: &RequestedPartition, answer: PartitionData) -> NextAction {
         let current = self.partitions.get_mut(key).filter(|one| {
             let same_place = one.progress.is_some_and(|progress| progress.end == asked.progress.end);
             one.leader_epoch == asked.leader_epoch && same_place && !self.jobs.contains_key(key)
@@ -356,7 +353,7 @@ impl Followed {
     }
 
     /// Stores the state of a log that was looked up.
-    pub fn found(&mut self, key: &Key, leader_epoch: LeaderEpoch, progress: FollowerProgress) {
+    pub fn found(&mut self, key: &PartitionKey, leader_epoch: LeaderEpoch, progress: FollowerProgress) {
         if let Some(one) = self.of(key, leader_epoch) {
             one.progress = Some(progress);
             let due = one.due;
@@ -367,7 +364,7 @@ impl Followed {
     }
 
     /// Stores the state of a log after a response was processed.
-    pub fn done(&mut self, key: &Key, leader_epoch: LeaderEpoch, progress: FollowerProgress) {
+    pub fn done(&mut self, key: &PartitionKey, leader_epoch: LeaderEpoch, progress: FollowerProgress) {
         let (responses_with_records, saturations) = (self.responses_with_records + 1, self.saturations);
         let Some(one) = self.of(key, leader_epoch) else { return };
         one.failures = 0;
@@ -390,7 +387,7 @@ impl Followed {
     }
 
     /// Pauses a partition after a failure, without affecting others. Returns the number of failures in a row.
-    pub fn failed(&mut self, key: &Key, leader_epoch: LeaderEpoch, now: Uptime, max_ms: i64) -> u32 {
+    pub fn failed(&mut self, key: &PartitionKey, leader_epoch: LeaderEpoch, now: Uptime, max_ms: i64) -> u32 {
         let Some(one) = self.of(key, leader_epoch) else {
             return 0;
         };
@@ -402,7 +399,7 @@ impl Followed {
     }
 
     /// The partition, if it is still followed in this leader epoch. Results from an older epoch are thus ignored.
-    fn of(&mut self, key: &Key, leader_epoch: LeaderEpoch) -> Option<&mut FollowedPartition> {
+    fn of(&mut self, key: &PartitionKey, leader_epoch: LeaderEpoch) -> Option<&mut FollowedPartition> {
         self.partitions
             .get_mut(key)
             .filter(|one| one.leader_epoch == leader_epoch)
@@ -414,12 +411,13 @@ mod tests {
     use super::*;
     use bytes::Bytes;
     use ottla_messages::fetch_response::{EpochEndOffset, LeaderLog};
+    use ottla_types::Uuid;
 
-    const KEY: Key = (Uuid::ONE, 0);
-    const OTHER: Key = (Uuid::ONE, 1);
+    const KEY: PartitionKey = (Uuid::ONE, 0);
+    const OTHER: PartitionKey = (Uuid::ONE, 1);
     const EPOCH: LeaderEpoch = 4;
     const MAX_BACKOFF_MS: i64 = 1_000;
-    const UNTHROTTLED: Option<fn(&Key) -> bool> = None;
+    const UNTHROTTLED: Option<fn(&PartitionKey) -> bool> = None;
 
     fn at(end: Offset) -> FollowerProgress {
         FollowerProgress {
@@ -448,7 +446,7 @@ mod tests {
         followed
     }
 
-    fn keys(followed: &mut Followed) -> Vec<Key> {
+    fn keys(followed: &mut Followed) -> Vec<PartitionKey> {
         followed.all().into_iter().map(|(key, _)| key).collect()
     }
 
@@ -704,19 +702,19 @@ mod tests {
             ..PartitionData::default()
         };
         followed.changes();
-        assert!(followed.hold_back(Some(|key: &Key| *key == KEY), Uptime(0)));
+        assert!(followed.hold_back(Some(|key: &PartitionKey| *key == KEY), Uptime(0)));
         assert_eq!(followed.changes(), [(KEY, None)]);
         assert_eq!(keys(&mut followed), [OTHER]);
         followed.hold_back(UNTHROTTLED, Uptime(0));
         assert_eq!(followed.changes(), [(KEY, Some(asked(10)))]);
         followed.read(&KEY, &asked(10), answer(11));
-        assert!(followed.hold_back(Some(|_: &Key| true), Uptime(0)));
+        assert!(followed.hold_back(Some(|_: &PartitionKey| true), Uptime(0)));
         assert_eq!(keys(&mut followed), [], "nobody knows of the other one yet");
         followed.hold_back(UNTHROTTLED, Uptime(0));
         followed.read(&KEY, &asked(10), answer(10));
-        assert!(followed.hold_back(Some(|_: &Key| true), Uptime(0)));
+        assert!(followed.hold_back(Some(|_: &PartitionKey| true), Uptime(0)));
         assert_eq!(keys(&mut followed), [KEY]);
-        assert!(!followed.hold_back(Some(|key: &Key| *key == KEY), Uptime(0)));
+        assert!(!followed.hold_back(Some(|key: &PartitionKey| *key == KEY), Uptime(0)));
         assert_eq!(keys(&mut followed), [KEY, OTHER]);
     }
 
@@ -732,11 +730,11 @@ mod tests {
             followed.read(&KEY, &asked(10), answer);
             followed.done(&KEY, EPOCH, at(10));
         }
-        assert!(!followed.hold_back(Some(|_: &Key| true), Uptime(0)));
+        assert!(!followed.hold_back(Some(|_: &PartitionKey| true), Uptime(0)));
         followed.follow(KEY, EPOCH, true);
         followed.follow(KEY, EPOCH, false);
         assert!(
-            followed.hold_back(Some(|_: &Key| true), Uptime(0)),
+            followed.hold_back(Some(|_: &PartitionKey| true), Uptime(0)),
             "it has left the ISR"
         );
     }

@@ -3,7 +3,7 @@
 //! A quick step runs at once. Any other becomes a job (`replication/slow_work.rs`). Its partition is left out of the
 //! requests until the job has ended, and all others go on. The wait for a turn on a saturated disk is a job, too.
 
-use crate::fetcher::followed::{JobId, Key, RequestedPartition};
+use crate::fetcher::followed::{JobId, RequestedPartition};
 use crate::fetcher::steps::{Work, take_step};
 use crate::fetcher::{Assignment, FetcherContext};
 use crate::replication::follower::{FollowerProgress, Step};
@@ -14,7 +14,7 @@ use ottla_records::validate::Rejection;
 use ottla_system::Tasks;
 use ottla_system::blocking::may_block;
 use ottla_types::rules::{Rule, is_switched_on};
-use ottla_types::{ErrorCode, NodeId};
+use ottla_types::{ErrorCode, NodeId, PartitionKey};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -52,7 +52,7 @@ pub struct FollowedLogs {
 /// Which partition a step is for, and what its result means.
 #[derive(Clone, Copy)]
 struct Ticket {
-    key: Key,
+    key: PartitionKey,
     asked: RequestedPartition,
     /// Otherwise the pauses after failures keep growing.
     is_progress: bool,
@@ -61,7 +61,7 @@ struct Ticket {
 }
 
 impl Ticket {
-    fn new(key: Key, asked: RequestedPartition, step: Option<&Step>) -> Ticket {
+    fn new(key: PartitionKey, asked: RequestedPartition, step: Option<&Step>) -> Ticket {
         Ticket {
             key,
             asked,
@@ -82,7 +82,7 @@ impl Jobs {
     }
 
     /// Carries out a step, now or in a job, and passes its result to `Followed`.
-    pub fn carry_out(&mut self, key: Key, asked: RequestedPartition, step: Step) {
+    pub fn carry_out(&mut self, key: PartitionKey, asked: RequestedPartition, step: Step) {
         let logs = &self.logs;
         let ticket = Ticket::new(key, asked, Some(&step));
         if let Some(planned) = logs.around.replicas.get_planned(key.0, key.1) {
@@ -111,7 +111,7 @@ impl Jobs {
     }
 
     /// Pauses a partition for which the leader has returned an error.
-    pub fn refused(&self, key: Key, asked: RequestedPartition, error: ErrorCode) {
+    pub fn refused(&self, key: PartitionKey, asked: RequestedPartition, error: ErrorCode) {
         let rejection = Rejection::new(error, error.name());
         self.logs.settle(&Ticket::new(key, asked, None), Err(rejection));
     }
@@ -189,7 +189,7 @@ impl FollowedLogs {
     }
 
     /// What a partition has to wait for after this step, if its disk is saturated.
-    fn hold(&self, key: &Key, partition: &Partition, step: &Step) -> Option<Hold> {
+    fn hold(&self, key: &PartitionKey, partition: &Partition, step: &Step) -> Option<Hold> {
         let Step::Append(fetched) = step else { return None };
         let writer = || {
             self.post
@@ -204,7 +204,7 @@ impl FollowedLogs {
     /// partition, so that the others continue.
     pub fn with_partition<T>(
         &self,
-        key: &Key,
+        key: &PartitionKey,
         act: impl FnOnce(&Partition) -> Result<T, Rejection>,
     ) -> Result<T, Rejection> {
         let act_alone = || {

@@ -11,7 +11,7 @@ mod session;
 mod steps;
 mod task;
 
-use crate::fetcher::followed::{Followed, Key};
+use crate::fetcher::followed::Followed;
 use crate::fetcher::jobs::FollowedLogs;
 use crate::fetcher::task::Fetcher;
 use crate::replication::brokers::Brokers;
@@ -23,8 +23,8 @@ use ottla_decisions::metadata::{Changes, Image};
 use ottla_system as system;
 use ottla_system::locks::Mutex;
 use ottla_system::{JoinHandle, critical_task};
-use ottla_types::NodeId;
 use ottla_types::clock::SharedClock;
+use ottla_types::{NodeId, PartitionKey};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -76,7 +76,7 @@ type FetcherKey = (NodeId, usize);
 #[derive(Default)]
 struct Running {
     posts: HashMap<FetcherKey, (Arc<Assignment>, JoinHandle<()>)>,
-    places: HashMap<Key, FetcherKey>,
+    places: HashMap<PartitionKey, FetcherKey>,
     /// Value of `num.replica.fetchers` when the partitions were assigned.
     each: usize,
     /// Set by `stop`, so that later metadata starts no new fetchers.
@@ -168,7 +168,7 @@ impl Fetchers {
 
     /// Assigns a partition to a fetcher for its current leader, and starts that fetcher if needed. If this broker does
     /// not follow the partition, it is only removed from its previous fetcher.
-    fn place(&self, running: &mut Running, image: &Image, key: &Key) {
+    fn place(&self, running: &mut Running, image: &Image, key: &PartitionKey) {
         let node_id = self.around.node_id;
         let partition = image.partition(key.0, key.1);
         let followed = partition.filter(|partition| {
@@ -239,7 +239,7 @@ impl Fetchers {
 
 impl Running {
     /// Aborts all fetchers, and returns their partitions.
-    fn retire_all(&mut self) -> Vec<Key> {
+    fn retire_all(&mut self) -> Vec<PartitionKey> {
         for (_, (post, task)) in self.posts.drain() {
             post.is_retired.store(true, Ordering::Release);
             task.abort();
@@ -248,7 +248,7 @@ impl Running {
     }
 
     /// Removes a partition from its fetcher. The fetcher itself ends in `follow`, if it has nothing left.
-    fn leave(&mut self, key: &Key) {
+    fn leave(&mut self, key: &PartitionKey) {
         if let Some(place) = self.places.remove(key)
             && let Some((post, _)) = self.posts.get(&place)
         {
@@ -264,7 +264,7 @@ fn job_memory() -> usize {
 
 /// Number of the fetcher for a partition. It distributes the partitions of one topic, and also the first partitions of
 /// different topics.
-fn number((topic_id, index): &Key, each: usize) -> usize {
+fn number((topic_id, index): &PartitionKey, each: usize) -> usize {
     let first = crc32c::crc32c(&topic_id.0) as usize;
     first.wrapping_add(usize::try_from(*index).unwrap_or(0)) % each
 }

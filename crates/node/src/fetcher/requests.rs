@@ -1,6 +1,6 @@
 //! Builds the requests that a follower sends to its leader.
 
-use crate::fetcher::followed::{Key, RequestedPartition};
+use crate::fetcher::followed::RequestedPartition;
 use crate::fetcher::session::FetchContent;
 use crate::replication::fetch_tags::LogReport;
 use crate::replication::follower::Readiness;
@@ -9,7 +9,7 @@ use ottla_config::BrokerConfig;
 use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, ReplicaState};
 use ottla_messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use ottla_types::clock::Uptime;
-use ottla_types::{LeaderEpoch, Offset, PartitionId};
+use ottla_types::{LeaderEpoch, Offset, PartitionId, PartitionKey};
 
 /// Special timestamps of ListOffsets.
 pub const LATEST: i64 = -1;
@@ -133,7 +133,7 @@ fn partition(index: PartitionId, asked: RequestedPartition, max_bytes: i32) -> F
 }
 
 /// The partitions that leave the session. Neighbours of the same topic share an entry.
-fn forgotten(keys: Vec<Key>) -> Vec<ForgottenTopic> {
+fn forgotten(keys: Vec<PartitionKey>) -> Vec<ForgottenTopic> {
     let mut topics: Vec<ForgottenTopic> = Vec::new();
     for (topic_id, index) in keys {
         match topics.last_mut().filter(|last| last.topic_id == topic_id) {

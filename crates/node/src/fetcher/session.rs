@@ -3,7 +3,8 @@
 //! The first request has epoch 0 and names all partitions. If the leader creates a session, its response has the id,
 //! and each later request increases the epoch by one. After an error the follower starts again with epoch 0.
 
-use crate::fetcher::followed::{Key, RequestedPartition};
+use crate::fetcher::followed::RequestedPartition;
+use ottla_types::PartitionKey;
 use std::collections::HashMap;
 
 /// The session id in the response of a leader that keeps no session.
@@ -18,7 +19,7 @@ pub struct Session {
     /// The epoch of the next request.
     epoch: i32,
     /// The latest request for each partition in the session.
-    asked: HashMap<Key, RequestedPartition>,
+    asked: HashMap<PartitionKey, RequestedPartition>,
 }
 
 /// The content of the next fetch request.
@@ -27,9 +28,9 @@ pub struct FetchContent {
     pub session_id: i32,
     pub session_epoch: i32,
     /// The partitions that are new in the session, or whose request has changed.
-    pub ask: Vec<(Key, RequestedPartition)>,
+    pub ask: Vec<(PartitionKey, RequestedPartition)>,
     /// The partitions that the leader should remove from the session.
-    pub forget: Vec<Key>,
+    pub forget: Vec<PartitionKey>,
 }
 
 impl Session {
@@ -39,13 +40,13 @@ impl Session {
     }
 
     /// Starts a session with all partitions; `None` if there are none.
-    pub fn begin(&mut self, all: Vec<(Key, RequestedPartition)>) -> Option<FetchContent> {
+    pub fn begin(&mut self, all: Vec<(PartitionKey, RequestedPartition)>) -> Option<FetchContent> {
         self.asked = all.iter().copied().collect();
         self.questions(all, Vec::new())
     }
 
     /// Continues the session with changed partitions; `None` if nothing is fetched any more.
-    pub fn continue_with(&mut self, changes: Vec<(Key, Option<RequestedPartition>)>) -> Option<FetchContent> {
+    pub fn continue_with(&mut self, changes: Vec<(PartitionKey, Option<RequestedPartition>)>) -> Option<FetchContent> {
         let (mut ask, mut forget) = (Vec::new(), Vec::new());
         for (key, asked) in changes {
             let known = match asked {
@@ -63,7 +64,11 @@ impl Session {
 
     /// Returns `None` if there is nothing to fetch and nothing to forget. A request without any change is still needed,
     /// because it fetches all partitions of the session.
-    fn questions(&self, ask: Vec<(Key, RequestedPartition)>, forget: Vec<Key>) -> Option<FetchContent> {
+    fn questions(
+        &self,
+        ask: Vec<(PartitionKey, RequestedPartition)>,
+        forget: Vec<PartitionKey>,
+    ) -> Option<FetchContent> {
         let is_something = !self.asked.is_empty() || !forget.is_empty();
         is_something.then_some(FetchContent {
             session_id: self.id,
@@ -74,7 +79,7 @@ impl Session {
     }
 
     /// The request for this partition as the leader remembers it. It may have been sent many fetches ago.
-    pub fn asked(&self, key: &Key) -> Option<&RequestedPartition> {
+    pub fn asked(&self, key: &PartitionKey) -> Option<&RequestedPartition> {
         self.asked.get(key)
     }
 
@@ -100,7 +105,7 @@ mod tests {
     use crate::replication::follower::{FollowerProgress, Readiness};
     use ottla_types::Uuid;
 
-    fn at(index: i32, end: i64) -> (Key, RequestedPartition) {
+    fn at(index: i32, end: i64) -> (PartitionKey, RequestedPartition) {
         let progress = FollowerProgress {
             end,
             last_epoch: 0,
@@ -112,7 +117,12 @@ mod tests {
         ((Uuid::ONE, index), RequestedPartition { leader_epoch, progress })
     }
 
-    fn questions(id: i32, epoch: i32, ask: &[(Key, RequestedPartition)], forget: &[Key]) -> Option<FetchContent> {
+    fn questions(
+        id: i32,
+        epoch: i32,
+        ask: &[(PartitionKey, RequestedPartition)],
+        forget: &[PartitionKey],
+    ) -> Option<FetchContent> {
         Some(FetchContent {
             session_id: id,
             session_epoch: epoch,
@@ -127,7 +137,7 @@ mod tests {
         let all = [at(0, 5), at(1, 5)];
         assert_eq!(session.begin(all.to_vec()), questions(0, 0, &all, &[]));
         session.answered(7);
-        let changes = |(key, asked): (Key, RequestedPartition)| (key, Some(asked));
+        let changes = |(key, asked): (PartitionKey, RequestedPartition)| (key, Some(asked));
         assert_eq!(
             session.continue_with(vec![changes(at(0, 6)), changes(at(1, 5))]),
             questions(7, 1, &[at(0, 6)], &[])

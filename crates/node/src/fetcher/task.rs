@@ -4,7 +4,7 @@
 //! work (`jobs.rs`) pauses only its partition. If the whole request fails, the fetcher pauses and begins a new fetch session.
 //! New partitions wait for the response to the current request (`replication/awaited_followers.rs`).
 
-use crate::fetcher::followed::{Key, NextAction, RequestedPartition, pause};
+use crate::fetcher::followed::{NextAction, RequestedPartition, pause};
 use crate::fetcher::jobs::{FollowedLogs, Jobs};
 use crate::fetcher::requests::FollowerIdentity;
 use crate::fetcher::session::{FetchContent, Session};
@@ -18,7 +18,7 @@ use ottla_decisions::metadata::{Image, MetadataVersion};
 use ottla_messages::fetch_response::{FetchResponse, PartitionData};
 use ottla_system::blocking::may_take_long;
 use ottla_types::clock::{Uptime, milliseconds};
-use ottla_types::{ErrorCode, LeaderEpoch, Offset};
+use ottla_types::{ErrorCode, LeaderEpoch, Offset, PartitionKey};
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
@@ -45,7 +45,7 @@ pub struct Fetcher {
 
 /// What was requested for a partition, and the response.
 struct PartitionAnswer {
-    key: Key,
+    key: PartitionKey,
     asked: RequestedPartition,
     data: PartitionData,
 }
@@ -105,7 +105,7 @@ impl Fetcher {
         let free_at = throttle.free_at(now);
         let mut followed = self.post.followed.lock();
         let mut until = followed.until(now);
-        let throttled = |(topic_id, index): &Key| throttle.concerns(*topic_id, *index);
+        let throttled = |(topic_id, index): &PartitionKey| throttle.concerns(*topic_id, *index);
         if followed.hold_back((free_at != now).then_some(throttled), now) {
             until = Some(until.map_or(free_at, |until| until.min(free_at)));
         }
@@ -166,7 +166,7 @@ impl Fetcher {
     }
 
     /// Processes a response. Returns the partitions whose requested offset the leader does not have.
-    fn take_in(&mut self, response: FetchResponse) -> Vec<(Key, RequestedPartition)> {
+    fn take_in(&mut self, response: FetchResponse) -> Vec<(PartitionKey, RequestedPartition)> {
         let mut answers = Vec::new();
         let mut bytes = 0;
         for topic in response.responses {
@@ -185,7 +185,10 @@ impl Fetcher {
     }
 
     /// Changes the log of one partition as the response demands. Returns its request if the leader lacks that offset.
-    fn apply(&mut self, PartitionAnswer { key, asked, data }: PartitionAnswer) -> Option<(Key, RequestedPartition)> {
+    fn apply(
+        &mut self,
+        PartitionAnswer { key, asked, data }: PartitionAnswer,
+    ) -> Option<(PartitionKey, RequestedPartition)> {
         // After an error, the leader sends the offsets again anyway.
         let has_offsets = data.error_code == 0;
         if let Some(theirs) = &data.ottla_leader_log
@@ -222,7 +225,7 @@ impl Fetcher {
     /// Asks the leader for the start and end of its logs, and adjusts the local logs to them.
     async fn find_ranges(
         &mut self,
-        lost: Vec<(Key, RequestedPartition)>,
+        lost: Vec<(PartitionKey, RequestedPartition)>,
         image: &Image,
         config: &BrokerConfig,
     ) -> io::Result<()> {

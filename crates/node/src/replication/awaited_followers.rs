@@ -6,31 +6,29 @@
 use crate::replication::waiters::Waiters;
 use ottla_system::locks::Mutex;
 use ottla_types::clock::{Uptime, milliseconds};
-use ottla_types::{NodeId, PartitionId, Uuid};
+use ottla_types::{NodeId, PartitionKey};
 use std::collections::HashMap;
 use std::time::Duration;
 
 const MIN_WAIT_MS: i64 = 5;
 
-type Key = (Uuid, PartitionId);
-
 /// The followers that are awaited.
 #[derive(Default)]
 pub(super) struct AwaitedFollowers {
     /// For each follower the latest such partition, and since when. Once it knows that one, it knows the earlier ones.
-    latest: Mutex<HashMap<NodeId, (Key, Uptime)>>,
+    latest: Mutex<HashMap<NodeId, (PartitionKey, Uptime)>>,
     /// The waiting fetches of all followers.
     pub waiters: Waiters,
 }
 
 impl AwaitedFollowers {
-    pub fn add(&self, follower: NodeId, partition: Key, now: Uptime) {
+    pub fn add(&self, follower: NodeId, partition: PartitionKey, now: Uptime) {
         self.latest.lock().insert(follower, (partition, now));
         self.waiters.wake();
     }
 
     /// Call this for a follower's first fetch of a partition.
-    pub fn arrived(&self, follower: NodeId, partition: Key) {
+    pub fn arrived(&self, follower: NodeId, partition: PartitionKey) {
         let mut latest = self.latest.lock();
         if latest.get(&follower).is_some_and(|(key, _)| *key == partition) {
             latest.remove(&follower);

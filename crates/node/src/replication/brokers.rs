@@ -14,7 +14,7 @@ use crate::reset_memory::ResetMemory;
 use ottla_decisions::metadata::{Image, MetadataVersion};
 use ottla_system::locks::{Mutex, RwLock, RwLockReadGuard};
 use ottla_types::clock::{SharedClock, Uptime};
-use ottla_types::{NodeId, PartitionId, Timestamp, Uuid};
+use ottla_types::{NodeId, PartitionId, PartitionKey, Timestamp, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -39,11 +39,11 @@ pub struct Brokers {
     pub(super) awaited_followers: AwaitedFollowers,
     pub(crate) foreign_followers: ForeignFollowers,
     /// Partitions that this broker leads and whose followers may lag.
-    pub(super) to_check: Mutex<BTreeSet<(Uuid, PartitionId)>>,
+    pub(super) to_check: Mutex<BTreeSet<PartitionKey>>,
     /// Partitions that this broker leads and whose ISR it wants to change.
-    to_alter: Mutex<BTreeSet<(Uuid, PartitionId)>>,
+    to_alter: Mutex<BTreeSet<PartitionKey>>,
     /// Partitions whose disks have refused a write of their leader (`background/disk_space.rs`).
-    pub(crate) refused_by_disk: Mutex<BTreeSet<(Uuid, PartitionId)>>,
+    pub(crate) refused_by_disk: Mutex<BTreeSet<PartitionKey>>,
     /// Notified when `refused_by_disk` gets an entry.
     pub(crate) write_refused: Notify,
     /// When each broker was last removed from an ISR because it could not append.
@@ -53,7 +53,7 @@ pub struct Brokers {
     /// Notified when a log has become doubtful while the broker runs, or is no longer.
     pub damage_found: Notify,
     /// Partitions whose logs wait for `background/repair.rs`.
-    pub(crate) to_repair: Mutex<BTreeSet<(Uuid, PartitionId)>>,
+    pub(crate) to_repair: Mutex<BTreeSet<PartitionKey>>,
     /// Notified when `to_repair` gets an entry, or an administrator accepts a loss.
     pub(crate) repair_wanted: Notify,
     /// The uptime before which no further fetch is checked for damage.
@@ -189,12 +189,12 @@ impl Brokers {
     }
 
     /// Returns the partitions that need `Partition::check_lagging_followers`, and empties the list.
-    pub(crate) fn take_to_check(&self) -> BTreeSet<(Uuid, PartitionId)> {
+    pub(crate) fn take_to_check(&self) -> BTreeSet<PartitionKey> {
         std::mem::take(&mut self.to_check.lock())
     }
 
     /// The same partitions, without emptying the list.
-    pub(crate) fn may_have_lagging_followers(&self) -> BTreeSet<(Uuid, PartitionId)> {
+    pub(crate) fn may_have_lagging_followers(&self) -> BTreeSet<PartitionKey> {
         self.to_check.lock().clone()
     }
 
@@ -205,14 +205,14 @@ impl Brokers {
     }
 
     /// Notes that a log needs a repair. The task for that (`background/repair.rs`) is woken unless it knows of it.
-    pub(super) fn want_repair(&self, key: (Uuid, PartitionId)) {
+    pub(super) fn want_repair(&self, key: PartitionKey) {
         if self.to_repair.lock().insert(key) {
             self.repair_wanted.notify_one();
         }
     }
 
     /// Returns the partitions with ISR proposals, and empties the list.
-    pub(crate) fn take_to_alter(&self) -> BTreeSet<(Uuid, PartitionId)> {
+    pub(crate) fn take_to_alter(&self) -> BTreeSet<PartitionKey> {
         std::mem::take(&mut self.to_alter.lock())
     }
 }

@@ -36,7 +36,7 @@ use ottla_system as system;
 use ottla_system::blocking::{Attempt, may_take_long};
 use ottla_system::locks::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 use ottla_types::rules::{Rule, is_switched_on};
-use ottla_types::{ErrorCode, LeaderEpoch, NO_TIMESTAMP, NodeId, Offset, PartitionId, Timestamp, Uuid};
+use ottla_types::{ErrorCode, LeaderEpoch, NO_TIMESTAMP, NodeId, Offset, PartitionId, PartitionKey, Timestamp, Uuid};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -181,6 +181,10 @@ impl Partition {
             tier: PartitionTier::default(),
             flush_queue: tokio::sync::Mutex::default(),
         }
+    }
+
+    pub(crate) fn key(&self) -> PartitionKey {
+        (self.topic_id, self.index)
     }
 
     /// The current log. A move to another log dir replaces it, so callers should not keep it for long.
@@ -409,7 +413,7 @@ impl Partition {
     /// Call this if an append has failed. A leader whose disk is full makes way (`background/disk_space.rs`).
     pub(crate) fn note_refusal(&self, rejection: &Rejection) {
         let refused = &self.brokers.refused_by_disk;
-        if rejection.code == ErrorCode::KafkaStorageError && refused.lock().insert((self.topic_id, self.index)) {
+        if rejection.code == ErrorCode::KafkaStorageError && refused.lock().insert(self.key()) {
             self.brokers.write_refused.notify_waiters();
         }
     }
@@ -608,7 +612,7 @@ impl PartitionState {
         }
     }
 
-    pub(super) fn key(&self) -> (Uuid, PartitionId) {
+    pub(super) fn key(&self) -> PartitionKey {
         (self.log.topic_id(), self.log.partition())
     }
 

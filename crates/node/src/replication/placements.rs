@@ -6,10 +6,8 @@
 use crate::replication::machine::{Lacking, OwnLog, Standing};
 use ottla_decisions::metadata::{Partition, directory};
 use ottla_system::locks::Mutex;
-use ottla_types::{NodeId, Offset, PartitionId, Uuid};
+use ottla_types::{NodeId, Offset, PartitionId, PartitionKey, Uuid};
 use std::collections::BTreeMap;
-
-type Replica = (Uuid, PartitionId);
 
 /// What the controller must still learn about the replicas of this broker.
 pub struct Placements {
@@ -20,9 +18,9 @@ pub struct Placements {
 #[derive(Default)]
 struct State {
     /// Log dirs that were not reported yet.
-    unreported: BTreeMap<Replica, Uuid>,
+    unreported: BTreeMap<PartitionKey, Uuid>,
     /// The replicas that lost records, until they are complete again.
-    lacking: BTreeMap<Replica, Loss>,
+    lacking: BTreeMap<PartitionKey, Loss>,
 }
 
 /// A replica that lacks records, and what the controller knows of that.
@@ -52,13 +50,13 @@ impl Placements {
     }
 
     /// Marks replicas as lacking records, until `follow` finds that they are complete.
-    pub fn lack(&self, replicas: impl IntoIterator<Item = Replica>) {
+    pub fn lack(&self, replicas: impl IntoIterator<Item = PartitionKey>) {
         let replicas = replicas.into_iter().map(|replica| (replica, Loss::default()));
         self.state.lock().lacking.extend(replicas);
     }
 
     /// Notes that the logs of these replicas, which already count as lacking records, may be old ones.
-    pub fn note_outdated(&self, replicas: &[Replica]) {
+    pub fn note_outdated(&self, replicas: &[PartitionKey]) {
         let mut state = self.state.lock();
         for replica in replicas {
             if let Some(lacking) = state.lacking.get_mut(replica) {
@@ -68,7 +66,7 @@ impl Placements {
     }
 
     /// Whether the replica lacked records and has not copied them yet.
-    pub fn lacks(&self, replica: &Replica) -> bool {
+    pub fn lacks(&self, replica: &PartitionKey) -> bool {
         self.state.lock().lacking.contains_key(replica)
     }
 
@@ -80,14 +78,14 @@ impl Placements {
     }
 
     /// Notes that the log of a replica was created in this log dir, or moved to it.
-    pub fn place(&self, replica: Replica, directory: Uuid) {
+    pub fn place(&self, replica: PartitionKey, directory: Uuid) {
         let mut state = self.state.lock();
         if !state.lacking.get(&replica).is_some_and(|lacking| lacking.is_reported) {
             state.unreported.insert(replica, directory);
         }
     }
 
-    pub fn lacking(&self) -> Vec<Replica> {
+    pub fn lacking(&self) -> Vec<PartitionKey> {
         self.state.lock().lacking.keys().copied().collect()
     }
 
@@ -129,15 +127,15 @@ impl Placements {
     }
 
     /// Forgets replicas that were removed from this broker, and returns them. `stay` tells which ones are still here.
-    pub fn forget(&self, stay: impl Fn(&Replica) -> bool) -> Vec<Replica> {
+    pub fn forget(&self, stay: impl Fn(&PartitionKey) -> bool) -> Vec<PartitionKey> {
         let mut state = self.state.lock();
-        let gone: Vec<Replica> = state.lacking.keys().filter(|replica| !stay(replica)).copied().collect();
+        let gone: Vec<PartitionKey> = state.lacking.keys().filter(|replica| !stay(replica)).copied().collect();
         state.lacking.retain(|replica, _| stay(replica));
         gone
     }
 
     /// Forgets a replica that was removed from this broker. Returns whether it lacked records.
-    pub fn forget_one(&self, replica: &Replica) -> bool {
+    pub fn forget_one(&self, replica: &PartitionKey) -> bool {
         self.state.lock().lacking.remove(replica).is_some()
     }
 

@@ -9,7 +9,7 @@ use ottla_messages::fetch_response::PartitionData;
 use ottla_messages::file_range::FileRange;
 use ottla_messages::writer::Records;
 use ottla_system::{is_cold, load_into_cache, spawn_blocking};
-use ottla_types::{ErrorCode, PartitionId, Uuid};
+use ottla_types::{ErrorCode, PartitionKey};
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
@@ -19,7 +19,7 @@ pub(super) struct Prefetch {
     /// Its sender is dropped when the load has ended.
     running: Option<oneshot::Receiver<()>>,
     /// The partition of the latest load. It is sent next, even if it still seems to be cold.
-    latest: Option<(Uuid, PartitionId)>,
+    latest: Option<PartitionKey>,
 }
 
 impl Prefetch {

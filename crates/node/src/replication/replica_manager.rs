@@ -22,7 +22,7 @@ use ottla_disk::log::{Choice, FailedDir, LogDirs, LogSettings};
 use ottla_records::validate::Rejection;
 use ottla_system::locks::Mutex;
 use ottla_types::clock::SharedClock;
-use ottla_types::{ErrorCode, NodeId, PartitionId, Timestamp, Uuid};
+use ottla_types::{ErrorCode, NodeId, PartitionId, PartitionKey, Timestamp, Uuid};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,7 +45,7 @@ pub struct ReplicaManager {
     pub planned: Notify,
     /// The replicas for which the start has found a power failure and no other loss. `background/log_offers.rs` takes
     /// them.
-    pub(crate) lost_only_power: Mutex<Vec<(Uuid, PartitionId)>>,
+    pub(crate) lost_only_power: Mutex<Vec<PartitionKey>>,
 }
 
 /// Log settings by topic. Topics without configs of their own share one object.
@@ -140,7 +140,7 @@ impl ReplicaManager {
     }
 
     /// Adds replicas to the list of losses in the roster.
-    fn remember_losses(&self, lost: &[(Uuid, PartitionId)]) {
+    fn remember_losses(&self, lost: &[PartitionKey]) {
         if let Err(error) = self.dirs.remember_losses(lost) {
             error!("If this broker ends soon, the next start may not notice that records are missing: {error}");
         }
@@ -154,7 +154,7 @@ impl ReplicaManager {
     }
 
     /// Checks whether a replica that lacks records may be elected, or has copied them meanwhile. Returns `true` in the latter case.
-    fn follow_loss(&self, image: &Image, replica: (Uuid, PartitionId)) -> bool {
+    fn follow_loss(&self, image: &Image, replica: PartitionKey) -> bool {
         if !self.brokers.placements.lacks(&replica) || self.replicas.is_suspended(replica) {
             return false;
         }
@@ -179,7 +179,7 @@ impl ReplicaManager {
     }
 
     /// Removes replicas from the list of losses in the roster. Each call writes the whole list.
-    fn settle_losses(&self, settled: &[(Uuid, PartitionId)]) {
+    fn settle_losses(&self, settled: &[PartitionKey]) {
         if let Err(error) = self.dirs.settle_losses(settled) {
             warn!("After the next start, complete replicas may count as incomplete: {error}");
         }
@@ -317,7 +317,7 @@ impl ReplicaManager {
     }
 
     /// Ends a replica that was deleted or reassigned, and deletes its log. Adds it to `settled` if it lacked records.
-    fn drop_replica(&self, topic: &Topic, index: PartitionId, settled: &mut Vec<(Uuid, PartitionId)>, now: Timestamp) {
+    fn drop_replica(&self, topic: &Topic, index: PartitionId, settled: &mut Vec<PartitionKey>, now: Timestamp) {
         self.stop_replica(topic.id, index);
         if self.brokers.placements.forget_one(&(topic.id, index)) {
             settled.push((topic.id, index));
@@ -363,7 +363,7 @@ impl ReplicaManager {
     }
 
     /// Notes the log dir of a replica, and wakes the task that tells the controller (`background/dir_assignments.rs`).
-    pub fn report_dir(&self, replica: (Uuid, PartitionId), directory: Uuid) {
+    pub fn report_dir(&self, replica: PartitionKey, directory: Uuid) {
         self.brokers.placements.place(replica, directory);
         self.planned.notify_one();
     }
@@ -373,7 +373,7 @@ impl ReplicaManager {
     ///
     /// All replicas may have the same problem. The last one in the ISR waits longer, so that it finds itself alone and
     /// stays: replicas that are all lost would wait for each other after a restart.
-    pub fn step_aside_without_log(&self, replica: (Uuid, PartitionId), failed_for: Duration) {
+    pub fn step_aside_without_log(&self, replica: PartitionKey, failed_for: Duration) {
         let Some(planned) = self.replicas.get_planned(replica.0, replica.1) else {
             return;
         };

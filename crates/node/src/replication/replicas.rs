@@ -12,7 +12,7 @@ use ottla_disk::log::{Choice, LogSettings};
 use ottla_system::blocking::may_take_long;
 use ottla_system::locks::{Mutex, RwLock};
 use ottla_types::rules::{Rule, is_switched_on};
-use ottla_types::{ErrorCode, NodeId, PartitionId, Uuid};
+use ottla_types::{ErrorCode, NodeId, PartitionId, PartitionKey, Uuid};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -78,22 +78,20 @@ impl Drop for Planned {
     }
 }
 
-type Key = (Uuid, PartitionId);
-
 /// Each read and each append looks up its partition. With a single lock, all cores would write to one cache line.
 const SHARDS: usize = 32;
 
 /// The states of some of the replicas.
 #[derive(Default)]
 #[repr(align(128))]
-struct Shard(RwLock<HashMap<Key, ReplicaState>>);
+struct Shard(RwLock<HashMap<PartitionKey, ReplicaState>>);
 
 /// The partitions on this broker, with their logs or plans.
 pub struct Replicas {
     shards: Box<[Shard; SHARDS]>,
     /// The last one is created next. Metadata changes and requests visit partitions in ascending order, and would wait
     /// for one log after the other if the creation went the same way.
-    planned: Mutex<BTreeSet<Key>>,
+    planned: Mutex<BTreeSet<PartitionKey>>,
     make: CreateLog,
     /// How many partitions were taken offline so far.
     failures: AtomicUsize,
@@ -130,12 +128,12 @@ impl Replicas {
         self.usable((topic_id, index))?.ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
-    fn usable(&self, key: Key) -> Result<Option<Arc<Partition>>, ErrorCode> {
+    fn usable(&self, key: PartitionKey) -> Result<Option<Arc<Partition>>, ErrorCode> {
         Ok(self.made(key)?.filter(|partition| !partition.is_suspended()))
     }
 
     /// Whether the disk of this replica has stalled. This does not create its log.
-    pub(crate) fn is_suspended(&self, key: Key) -> bool {
+    pub(crate) fn is_suspended(&self, key: PartitionKey) -> bool {
         matches!(self.state(key), Some(ReplicaState::Here(partition)) if partition.is_suspended())
     }
 
@@ -177,7 +175,7 @@ impl Replicas {
     }
 
     /// Looks up a partition, and creates its log if it is only planned. `Ok(None)` means that it is not on this broker.
-    fn made(&self, key: Key) -> Result<Option<Arc<Partition>>, ErrorCode> {
+    fn made(&self, key: PartitionKey) -> Result<Option<Arc<Partition>>, ErrorCode> {
         match self.state(key) {
             None => return Ok(None),
             Some(ReplicaState::Here(partition)) => return Ok(Some(partition)),
@@ -203,7 +201,7 @@ impl Replicas {
     }
 
     /// Runs `act` on the entry of a partition while no other thread creates its log.
-    fn settled<T>(&self, key: Key, act: impl FnOnce(Option<ReplicaState>) -> T) -> T {
+    fn settled<T>(&self, key: PartitionKey, act: impl FnOnce(Option<ReplicaState>) -> T) -> T {
         loop {
             let found = self.state(key);
             let Some(ReplicaState::Planned(planned)) = &found else {
@@ -313,12 +311,12 @@ impl Replicas {
     }
 
     /// All partitions whose logs must still be created.
-    pub fn all_planned(&self) -> Vec<(Uuid, PartitionId)> {
+    pub fn all_planned(&self) -> Vec<PartitionKey> {
         self.planned.lock().iter().copied().collect()
     }
 
     /// The partition whose log should be created next.
-    pub fn next_planned(&self) -> Option<(Uuid, PartitionId)> {
+    pub fn next_planned(&self) -> Option<PartitionKey> {
         self.planned.lock().last().copied()
     }
 
@@ -346,7 +344,7 @@ impl Replicas {
     }
 
     /// Sets the entry of a partition, and returns the previous one.
-    fn put(&self, key: Key, state: ReplicaState) -> Option<ReplicaState> {
+    fn put(&self, key: PartitionKey, state: ReplicaState) -> Option<ReplicaState> {
         let mut shard = self.shard(key).write();
         match state {
             ReplicaState::Planned(_) => self.planned.lock().insert(key),
@@ -355,17 +353,17 @@ impl Replicas {
         shard.insert(key, state)
     }
 
-    fn take(&self, key: Key) -> Option<ReplicaState> {
+    fn take(&self, key: PartitionKey) -> Option<ReplicaState> {
         let mut shard = self.shard(key).write();
         self.planned.lock().remove(&key);
         shard.remove(&key)
     }
 
-    fn state(&self, key: Key) -> Option<ReplicaState> {
+    fn state(&self, key: PartitionKey) -> Option<ReplicaState> {
         self.shard(key).read().get(&key).cloned()
     }
 
-    fn shard(&self, (topic_id, index): Key) -> &RwLock<HashMap<Key, ReplicaState>> {
+    fn shard(&self, (topic_id, index): PartitionKey) -> &RwLock<HashMap<PartitionKey, ReplicaState>> {
         &self.shards[usize::from(topic_id.0[15]).wrapping_add(index as usize) % SHARDS].0
     }
 }

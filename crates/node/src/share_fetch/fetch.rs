@@ -4,7 +4,7 @@
 
 use crate::replication::partition::FetchIsolation;
 use crate::replication::waiters::{Inbox, Subscription};
-use crate::share_fetch::{DuePartitions, Lease, MemberKey, SharePartitionManager, TopicPartition};
+use crate::share_fetch::{DuePartitions, Lease, MemberKey, SharePartitionManager};
 use ottla_decisions::share::{AcquireLimits, Acquired, BatchSpan, ShareError, ShareSettings};
 use ottla_disk::log::{AbortedTxn, Log, LogSlice, ReadError};
 use ottla_messages::file_range::FileRange;
@@ -13,7 +13,7 @@ use ottla_records::batch::batches;
 use ottla_records::header::BatchHeader;
 use ottla_system::Instant;
 use ottla_tier::reader::RemoteRead;
-use ottla_types::{ErrorCode, Offset};
+use ottla_types::{ErrorCode, Offset, PartitionKey};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -33,11 +33,11 @@ pub struct FetchLimits<'a> {
 
 /// A partition of a fetch, and what was acquired in it.
 pub struct Source {
-    pub at: TopicPartition,
+    pub at: PartitionKey,
     /// An error replaces the lease.
     pub lease: Result<Lease, ShareError>,
     pub delivery: Option<Delivery>,
-    pub(super) subscription: Option<Arc<Subscription<TopicPartition>>>,
+    pub(super) subscription: Option<Arc<Subscription<PartitionKey>>>,
     /// Whether it had nothing to deliver when the subscription began.
     was_drained: bool,
 }
@@ -57,7 +57,7 @@ enum Attempt {
 }
 
 impl Source {
-    fn new(at: TopicPartition, lease: Result<Lease, ErrorCode>, is_new: bool) -> Source {
+    fn new(at: PartitionKey, lease: Result<Lease, ErrorCode>, is_new: bool) -> Source {
         if is_new && let Ok(lease) = &lease {
             lease.check_again();
         }
@@ -71,12 +71,12 @@ impl Source {
     }
 
     /// Whether the partition has nothing to deliver until its key arrives in this inbox.
-    pub(super) fn is_idle(&self, inbox: &Arc<Inbox<TopicPartition>>) -> bool {
+    pub(super) fn is_idle(&self, inbox: &Arc<Inbox<PartitionKey>>) -> bool {
         self.was_drained && self.subscription.as_ref().is_some_and(|own| inbox.expects(own))
     }
 
     /// Call this before reading, so that a change in between is not missed.
-    fn subscribe(&mut self, inbox: &Arc<Inbox<TopicPartition>>, limits: &FetchLimits<'_>) {
+    fn subscribe(&mut self, inbox: &Arc<Inbox<PartitionKey>>, limits: &FetchLimits<'_>) {
         if let Ok(lease) = &self.lease {
             let lists = [&lease.waiters, lease.replica.waiters.of(limits.upto())];
             self.subscription = Some(inbox.subscribe(self.at, &lists));
@@ -115,7 +115,7 @@ pub async fn fetch(
     sharing: &SharePartitionManager,
     member: &MemberKey,
     DuePartitions { due, idle, inbox }: DuePartitions,
-    mut open: impl FnMut(TopicPartition) -> Result<Lease, ErrorCode>,
+    mut open: impl FnMut(PartitionKey) -> Result<Lease, ErrorCode>,
     mut limits: FetchLimits<'_>,
 ) -> Vec<Source> {
     let deadline = Instant::now() + limits.max_wait;

@@ -31,12 +31,9 @@ use ottla_decisions::metadata::Image;
 use ottla_decisions::share::{AcknowledgeType, Acknowledgement, ShareError, ShareKey, ShareSettings};
 use ottla_system::RuntimeHandle;
 use ottla_system::locks::Mutex;
-use ottla_types::{ErrorCode, PartitionId, Uuid};
+use ottla_types::ErrorCode;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-
-/// A topic id and a partition index.
-pub type TopicPartition = (Uuid, PartitionId);
 
 /// The share partitions and share sessions of this broker.
 pub struct SharePartitionManager {

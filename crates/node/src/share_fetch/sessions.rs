@@ -7,11 +7,11 @@
 //! that may have changed.
 
 use crate::replication::waiters::{Inbox, Subscription};
-use crate::share_fetch::{Lease, SharePartitionManager, Source, TopicPartition};
+use crate::share_fetch::{Lease, SharePartitionManager, Source};
 use compact_str::CompactString;
 use ottla_decisions::auth::authorizer::Permissions;
 use ottla_decisions::metadata::Image;
-use ottla_types::ErrorCode;
+use ottla_types::{ErrorCode, PartitionKey};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 
@@ -34,8 +34,8 @@ pub struct SessionUpdate {
     pub epoch: i32,
     /// Whether the request asks for records, and does not only acknowledge.
     pub acquires: bool,
-    pub added: Vec<TopicPartition>,
-    pub forgotten: Vec<TopicPartition>,
+    pub added: Vec<PartitionKey>,
+    pub forgotten: Vec<PartitionKey>,
     pub conditions: Conditions,
 }
 
@@ -50,10 +50,10 @@ pub struct Conditions {
 #[derive(Default)]
 pub struct DuePartitions {
     /// Each with whether the session begins to read it now.
-    pub(super) due: Vec<(TopicPartition, bool)>,
+    pub(super) due: Vec<(PartitionKey, bool)>,
     /// The number of other partitions in the session.
     pub(super) idle: usize,
-    pub(super) inbox: Arc<Inbox<TopicPartition>>,
+    pub(super) inbox: Arc<Inbox<PartitionKey>>,
 }
 
 /// All share sessions of this broker.
@@ -69,18 +69,18 @@ struct Session {
     /// The epoch that the next request must have.
     epoch: i32,
     /// The partition that came first in the last fetch.
-    first: Option<TopicPartition>,
+    first: Option<PartitionKey>,
     connection: u64,
-    partitions: BTreeMap<TopicPartition, Entry>,
-    due: BTreeSet<TopicPartition>,
-    inbox: Arc<Inbox<TopicPartition>>,
+    partitions: BTreeMap<PartitionKey, Entry>,
+    due: BTreeSet<PartitionKey>,
+    inbox: Arc<Inbox<PartitionKey>>,
     conditions: Conditions,
 }
 
 #[derive(Default)]
 struct Entry {
     lease: Option<Lease>,
-    subscription: Option<Arc<Subscription<TopicPartition>>>,
+    subscription: Option<Arc<Subscription<PartitionKey>>>,
     /// Whether the client knows that the partition has no error. Then responses without its records leave it out.
     is_told: bool,
 }
@@ -114,13 +114,13 @@ impl Session {
     }
 
     /// Returns those of the partitions that are still in the session.
-    fn make_due(&mut self, mut woken: Vec<TopicPartition>) -> Vec<TopicPartition> {
+    fn make_due(&mut self, mut woken: Vec<PartitionKey>) -> Vec<PartitionKey> {
         woken.retain(|at| self.partitions.contains_key(at));
         self.due.extend(&woken);
         woken
     }
 
-    fn remove(&mut self, at: &TopicPartition) {
+    fn remove(&mut self, at: &PartitionKey) {
         self.partitions.remove(at);
         self.due.remove(at);
     }
@@ -167,7 +167,7 @@ impl SharePartitionManager {
     }
 
     /// The partitions in the session of a member.
-    pub fn session_partitions(&self, key: &MemberKey) -> Vec<TopicPartition> {
+    pub fn session_partitions(&self, key: &MemberKey) -> Vec<PartitionKey> {
         let sessions = self.sessions.lock();
         let session = sessions.by_member.get(key).into_iter();
         session.flat_map(|session| session.partitions.keys().copied()).collect()
@@ -203,7 +203,7 @@ impl SharePartitionManager {
     }
 
     /// The partitions that were woken while a fetch waited. They stay due even if that fetch is dropped.
-    pub(super) fn take_woken(&self, key: &MemberKey, inbox: &Inbox<TopicPartition>) -> Vec<TopicPartition> {
+    pub(super) fn take_woken(&self, key: &MemberKey, inbox: &Inbox<PartitionKey>) -> Vec<PartitionKey> {
         let woken = inbox.take();
         let mut sessions = self.sessions.lock();
         let session = sessions.by_member.get_mut(key);

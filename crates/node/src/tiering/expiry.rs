@@ -8,7 +8,7 @@ use ottla_tier::catalog::Listed;
 use ottla_tier::health::Operation;
 use ottla_tier::records::State;
 use ottla_tier::retention::{Expiry, NEVER, Retention};
-use ottla_tier::segment::PartitionKey;
+use ottla_types::PartitionKey;
 use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::topics::REMOTE_LOG_METADATA;
 use std::collections::BTreeSet;

@@ -13,10 +13,10 @@ use ottla_messages::offset_for_leader_epoch_request::{
 };
 use ottla_tier::health::Operation;
 use ottla_tier::remote_log::copied;
-use ottla_tier::segment::{PartitionKey, RemoteSegment};
+use ottla_tier::segment::RemoteSegment;
 use ottla_tier::storage::IndexKind;
 use ottla_tier::store::StoreError;
-use ottla_types::{ErrorCode, LeaderEpoch, Offset};
+use ottla_types::{ErrorCode, LeaderEpoch, Offset, PartitionKey};
 use std::sync::Arc;
 
 const OFFSET_FOR_LEADER_EPOCH_VERSION: i16 = 4;

@@ -24,7 +24,7 @@ use ottla_system as system;
 use ottla_system::crash_point;
 use ottla_system::locks::Mutex;
 use ottla_types::rules::{Rule, is_switched_on};
-use ottla_types::{Offset, PartitionId, Timestamp, Uuid};
+use ottla_types::{Offset, PartitionId, PartitionKey, Timestamp, Uuid};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
 use std::ops::Range;
@@ -63,11 +63,11 @@ pub struct LoadReport {
     /// Log dirs that failed while they were read.
     pub failed_dirs: Vec<(PathBuf, String)>,
     /// Logs in which records are missing or damaged.
-    pub doubtful: Vec<(Uuid, PartitionId)>,
+    pub doubtful: Vec<PartitionKey>,
     /// Those of them whose folder is gone, or that lacked records before this start.
-    pub lost: BTreeSet<(Uuid, PartitionId)>,
+    pub lost: BTreeSet<PartitionKey>,
     /// Logs that had a second folder, which was set aside.
-    pub found_twice: Vec<(Uuid, PartitionId)>,
+    pub found_twice: Vec<PartitionKey>,
     /// For each opened folder: from the first offset that was not deleted on purpose to the first missing or damaged record.
     complete: HashMap<PathBuf, Range<Offset>>,
     /// The folders that have another size than when the last process ended.
@@ -436,7 +436,7 @@ impl LogDirs {
         checkpoints: &Checkpoints,
         folders: &HashSet<TopicPartition>,
         catalogue: &dyn Catalogue,
-    ) -> io::Result<BTreeSet<(Uuid, PartitionId)>> {
+    ) -> io::Result<BTreeSet<PartitionKey>> {
         let mut lost = dir.extents.unclaimed();
         // After a kill, the checkpoints may still name a deleted topic. If a new topic of that name has no folder yet,
         // it would wrongly count as lost.
@@ -478,14 +478,14 @@ impl LogDirs {
     }
 
     /// Adds partitions to the list of lost replicas. They stay on it, even after a restart, until `settle_losses`.
-    pub fn remember_losses(&self, lost: &[(Uuid, PartitionId)]) -> io::Result<()> {
+    pub fn remember_losses(&self, lost: &[PartitionKey]) -> io::Result<()> {
         // Written to every dir, because any of them may be missing at the next start.
         let mut online = self.dirs.iter().filter(|dir| dir.is_online());
         online.try_for_each(|dir| dir.set_lost(lost, true))
     }
 
     /// Removes partitions from the list of lost replicas.
-    pub fn settle_losses(&self, settled: &[(Uuid, PartitionId)]) -> io::Result<()> {
+    pub fn settle_losses(&self, settled: &[PartitionKey]) -> io::Result<()> {
         let mut online = self.dirs.iter().filter(|dir| dir.is_online());
         online.try_for_each(|dir| dir.set_lost(settled, false))
     }

@@ -17,7 +17,7 @@ use ottla_system as system;
 use ottla_system::SharedCells;
 use ottla_system::locks::Mutex;
 use ottla_types::rules::{Rule, is_switched_on};
-use ottla_types::{Offset, PartitionId, Uuid};
+use ottla_types::{Offset, PartitionId, PartitionKey, Uuid};
 use std::collections::{BTreeSet, HashMap};
 use std::fs::File;
 use std::io;
@@ -56,8 +56,6 @@ const BYTES_AT_ONCE: usize = ROWS_AT_ONCE * ROW * size_of::<i64>();
 /// End offset of a row whose extent is unknown.
 const UNKNOWN: i64 = -1;
 
-type Key = (Uuid, PartitionId);
-
 /// The extents file of one log dir.
 pub struct Extents {
     /// `None` if the file system does not show when it was mounted, because the file could not be trusted after a
@@ -75,7 +73,7 @@ struct UnusedRows {
     parts: usize,
     first: Option<Row>,
     /// Rows of an earlier process, for logs that are not open yet.
-    found: HashMap<Key, Row>,
+    found: HashMap<PartitionKey, Row>,
     free: Vec<Row>,
 }
 
@@ -182,7 +180,7 @@ impl Extents {
     }
 
     /// The logs that had records when the last process ended but were not found at this start.
-    pub fn unclaimed(&self) -> Vec<(Uuid, PartitionId)> {
+    pub fn unclaimed(&self) -> Vec<PartitionKey> {
         let state = self.state.lock();
         let had_records = |row: &Row| row.extent().is_some_and(|extent| extent.end > 0);
         let unclaimed = state.found.iter().filter(|(_, row)| had_records(row));
@@ -203,7 +201,7 @@ impl Extents {
 }
 
 /// The log of the row that has these numbers; `None` if the row is free.
-fn key_of(number: impl Fn(usize) -> i64) -> Option<Key> {
+fn key_of(number: impl Fn(usize) -> i64) -> Option<PartitionKey> {
     let mut bytes = [0; 16];
     bytes[..8].copy_from_slice(&number(ID).to_ne_bytes());
     bytes[8..].copy_from_slice(&number(REST_OF_ID).to_ne_bytes());
@@ -212,7 +210,7 @@ fn key_of(number: impl Fn(usize) -> i64) -> Option<Key> {
 }
 
 /// The logs that this file names. A file that cannot be read names none.
-fn keys_in(path: &Path) -> BTreeSet<Key> {
+fn keys_in(path: &Path) -> BTreeSet<PartitionKey> {
     const MAX_BYTES: u64 = 64 << 20;
     let bytes = read_if_small(path, MAX_BYTES).ok().flatten().unwrap_or_default();
     let rows = bytes.as_chunks().0.as_chunks::<ROW>().0.iter();
@@ -265,7 +263,7 @@ impl Row {
         &self.part[self.first + number]
     }
 
-    fn key(&self) -> Option<Key> {
+    fn key(&self) -> Option<PartitionKey> {
         key_of(|cell| self.cell(cell).load(Ordering::Relaxed))
     }
 

@@ -10,7 +10,7 @@ use crate::log::replica::Log;
 use crate::storage::checkpoint::{ROSTER, TopicPartition};
 use crate::storage::checksummed;
 use crate::storage::replace::replace;
-use ottla_types::{Offset, PartitionId, Uuid};
+use ottla_types::{Offset, PartitionKey, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::io;
@@ -85,7 +85,7 @@ pub(crate) struct Roster {
     pub replicas: BTreeMap<TopicPartition, RosterEntry>,
     /// The replicas of this broker that have lost records, until they have copied them. Their logs look complete once
     /// they are truncated or created anew.
-    pub lost: BTreeSet<(Uuid, PartitionId)>,
+    pub lost: BTreeSet<PartitionKey>,
     /// Whether the file is older than this.
     pub is_unstored: bool,
 }
@@ -203,7 +203,7 @@ impl Dir {
     }
 
     /// Adds replicas to `Roster::lost`, or removes them.
-    pub(crate) fn set_lost(&self, replicas: &[(Uuid, PartitionId)], are_lost: bool) -> io::Result<()> {
+    pub(crate) fn set_lost(&self, replicas: &[PartitionKey], are_lost: bool) -> io::Result<()> {
         if replicas.is_empty() {
             return Ok(());
         }

@@ -5,7 +5,7 @@ use ottla_config::BrokerConfig;
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::{Image, directory};
 use ottla_disk::log::{Catalogue, Health, LoadReport, LogSettings};
-use ottla_types::{ErrorCode, NodeId, PartitionId, Timestamp, Uuid};
+use ottla_types::{ErrorCode, NodeId, PartitionId, PartitionKey, Timestamp, Uuid};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tracing::{error, warn};
@@ -73,7 +73,7 @@ impl ReplicaManager {
         }
         report.doubtful.extend(self.gone(image));
         // A partition with a single replica has nowhere to copy its records from.
-        let is_alone = |(topic_id, index): &mut (Uuid, PartitionId)| {
+        let is_alone = |(topic_id, index): &mut PartitionKey| {
             image
                 .partition(*topic_id, *index)
                 .is_some_and(|known| known.replicas.len() == 1)
@@ -104,7 +104,7 @@ impl ReplicaManager {
     }
 
     /// Fills `lost_only_power`. Call it before `mark_backups`, which forgets that a log dir is a backup.
-    fn note_power_failure(&self, lost: &BTreeSet<(Uuid, PartitionId)>) {
+    fn note_power_failure(&self, lost: &BTreeSet<PartitionKey>) {
         let logs = self.dirs.all().into_iter().filter(|hosted| {
             let stop = hosted.dir.last_stop();
             !(stop.clean || stop.is_same_mount || hosted.dir.is_backup())
@@ -116,12 +116,7 @@ impl ReplicaManager {
     /// Creates the logs of replicas that may be elected but have no folder, unless they are known to be `lost`. Usually the folder
     /// was never created. But a power failure or a restored backup may have taken it without a trace, so such a log is compared with
     /// the others before it leads alone (`machine/election.rs`). Returns those of last leaders that must be created later.
-    fn create_missing(
-        &self,
-        topics: &KnownTopics<'_>,
-        lost: &[(Uuid, PartitionId)],
-        now: Timestamp,
-    ) -> Vec<(Uuid, PartitionId)> {
+    fn create_missing(&self, topics: &KnownTopics<'_>, lost: &[PartitionKey], now: Timestamp) -> Vec<PartitionKey> {
         let lost = BTreeSet::from_iter(lost);
         let mut not_created = Vec::new();
         for topic in topics.image.topics() {
@@ -181,7 +176,7 @@ impl ReplicaManager {
     }
 
     /// Marks the logs that come from a backup, so that they are compared with the others before they lead alone.
-    fn mark_backups(&self, image: &Image, outdated: &BTreeSet<(Uuid, PartitionId)>) {
+    fn mark_backups(&self, image: &Image, outdated: &BTreeSet<PartitionKey>) {
         // With eligible leader replicas, the controller takes the start of an unregistered broker for one after a crash.
         let may_be_old = image.broker(self.node_id).is_none() && !image.elr_enabled();
         for hosted in self.dirs.all() {
@@ -212,7 +207,7 @@ impl ReplicaManager {
 
     /// Marks a log that may lack its latest records. Without the mark it would count as truncated, and wait for the other
     /// replicas even if they are in the same state (`machine/lacking.rs`).
-    fn doubt_end(&self, image: &Image, (topic_id, index): (Uuid, PartitionId)) {
+    fn doubt_end(&self, image: &Image, (topic_id, index): PartitionKey) {
         let Some(topic) = image.topic_by_id(topic_id) else {
             return;
         };
@@ -225,7 +220,7 @@ impl ReplicaManager {
 
     /// Handles copies whose log was lost in the middle of a move. If the controller has the copy's log dir on record,
     /// the copy becomes the log. Returns those replicas, because they may lack records.
-    fn adopt_orphans(&self, image: &Image) -> Vec<(Uuid, PartitionId)> {
+    fn adopt_orphans(&self, image: &Image) -> Vec<PartitionKey> {
         let mut orphans = self.dirs.orphans();
         orphans.retain(|copy| {
             let known = image.partition(copy.log.topic_id(), copy.log.partition());
@@ -278,7 +273,7 @@ impl ReplicaManager {
     /// or `directory::LOST`. They begin anew, without records, unless they have to wait for a log dir that is offline.
     /// A replica with no log dir on record counts if any dir is offline or gone, because it may have been there.
     /// A log dir that no broker has used counts as gone: it may have been emptied and formatted with its old id.
-    fn gone(&self, image: &Image) -> Vec<(Uuid, PartitionId)> {
+    fn gone(&self, image: &Image) -> Vec<PartitionKey> {
         let has_offline_dir = self.dirs.has_offline_dir();
         let ids: Vec<Uuid> = self.dirs.dirs().iter().filter_map(|dir| dir.id()).collect();
         let is_new = |id: Uuid| self.dirs.dirs().iter().any(|dir| dir.id() == Some(id) && dir.is_new());
@@ -304,7 +299,7 @@ impl ReplicaManager {
     /// be an old one, on a disk that was put back after the replica had been copied to another.
     ///
     /// The same holds if it was `found_twice` and has other replicas, because its later leader epoch may never have been committed.
-    fn maybe_outdated(&self, image: &Image, found_twice: &[(Uuid, PartitionId)]) -> Vec<(Uuid, PartitionId)> {
+    fn maybe_outdated(&self, image: &Image, found_twice: &[PartitionKey]) -> Vec<PartitionKey> {
         let online = self.dirs.dirs().iter().filter(|dir| dir.is_online());
         let online: Vec<Uuid> = online.filter_map(|dir| dir.id()).collect();
         let found_twice = BTreeSet::from_iter(found_twice);
@@ -321,7 +316,7 @@ impl ReplicaManager {
 }
 
 /// One line for all, because a new disk lacks every partition.
-fn warn_of_losses(image: &Image, replicas: &[(Uuid, PartitionId)]) {
+fn warn_of_losses(image: &Image, replicas: &[PartitionKey]) {
     const MAX_NAMED: usize = 10;
     let mut names = Vec::from_iter(replicas.iter().take(MAX_NAMED).map(|(topic_id, index)| {
         format!(
