@@ -188,14 +188,14 @@ async fn accept(socket: TcpListener, answer: Responder) {
         }
         callers.push_back(system::spawn(async move {
             // If the client disconnects early, it needed only the open port.
-            let _ = timeout(TIMEOUT, converse(stream, answer)).await;
+            let _ = timeout(TIMEOUT, serve_connection(stream, answer)).await;
         }));
     }
 }
 
 /// Reads one request and sends its response. The first bytes that arrive count as the whole request, because they need
 /// not be HTTP.
-async fn converse(mut socket: TcpStream, answer: Responder) -> io::Result<()> {
+async fn serve_connection(mut socket: TcpStream, answer: Responder) -> io::Result<()> {
     let mut asked = [0; PIECE];
     let length = socket.read(&mut asked).await?;
     socket.write_all(answer(&asked[..length]).as_bytes()).await

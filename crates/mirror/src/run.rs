@@ -34,7 +34,7 @@ const ROUND_TIMEOUT: Duration = Duration::from_secs(3);
 const STEP: Duration = Duration::from_millis(500);
 const BACKOFF: Duration = Duration::from_millis(200);
 /// Errors that last longer are reported.
-const PATIENCE_MS: i64 = 10_000;
+const REPORT_AFTER_MS: i64 = 10_000;
 
 /// The sums over all partitions.
 #[derive(Clone, Copy, Debug, Default)]
@@ -267,7 +267,7 @@ impl Mirror {
             }
             progress.lag += copy.lag();
             progress.waiting += usize::from(copy.is_waiting());
-            let lasting = copy.failure.as_ref().filter(|(since, _)| now - since > PATIENCE_MS);
+            let lasting = copy.failure.as_ref().filter(|(since, _)| now - since > REPORT_AFTER_MS);
             messages.extend(lasting.map(|(_, error)| format!("{name} waits for {error}")));
         }
         messages

@@ -4,7 +4,7 @@
 use crate::fault_model::Row;
 use crate::scenarios::{ALONE, Scenario, Stage, scenario};
 use ottla_disk::log::{
-    Catalogue, Choice, CleanerLimits, CleanerThrottle, FilePool, LoadReport, Log, LogDirs, LogSettings,
+    Choice, CleanerLimits, CleanerThrottle, ClusterTopics, FilePool, LoadReport, Log, LogDirs, LogSettings,
 };
 use ottla_disk::storage::meta_properties::{self, MetaProperties};
 use ottla_records::compress::Compression;
@@ -32,7 +32,7 @@ const LIMITS: CleanerLimits = CleanerLimits {
 /// One compacted topic with other replicas.
 struct Compacted;
 
-impl Catalogue for Compacted {
+impl ClusterTopics for Compacted {
     fn topic_id(&self, _: &str, _: PartitionId, _: Option<Uuid>) -> Option<Uuid> {
         Some(Uuid::ONE)
     }

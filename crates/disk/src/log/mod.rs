@@ -53,7 +53,7 @@ pub use cleaner::{CleanError, CleanReport, Cleanable, CleanerLimits, CleanerThro
 pub use dirs::activity::{Access, Activity};
 pub use dirs::dir::{Dir, DirError};
 pub use dirs::dir_move::{Copied, Move};
-pub use dirs::loader::{Catalogue, LoadReport, OfflineLog};
+pub use dirs::loader::{ClusterTopics, LoadReport, OfflineLog};
 pub use dirs::maintenance::FailedDir;
 pub use dirs::space::{Space, SpaceUse};
 pub use dirs::writeback::{Hold, Next, Saturation, Writeback, Writer};

@@ -58,7 +58,7 @@ impl Nodes {
                 drop(member.start(self.start_options(&[]))?);
             }
         }
-        self.steer_proxies(None);
+        self.update_proxies(None);
         for member in &self.members {
             member.until_serving().await?;
         }

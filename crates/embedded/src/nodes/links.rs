@@ -134,12 +134,12 @@ impl Route {
 
 /// Forwards one connection in both directions, until either side closes it. `near` is the caller's side.
 async fn carry(mut near: TcpStream, mut route: Route) -> io::Result<()> {
-    let greeting = read_greeting(&mut near).await?;
-    let from = node_of(&greeting);
+    let header = read_header(&mut near).await?;
+    let from = node_of(&header);
     route.open(from).await?;
     let mut far = route.connect().await?;
     // The bytes that were read to identify the caller belong to its first request.
-    far.write_all(&greeting).await?;
+    far.write_all(&header).await?;
     let (near_in, near_out) = split(near);
     let (far_in, far_out) = split(far);
     tokio::select! {
@@ -168,23 +168,23 @@ async fn pump(
 }
 
 /// Reads the first request up to its client id, which tells which node is calling.
-async fn read_greeting(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
-    let mut greeting = vec![0; BEFORE_CLIENT_ID];
-    stream.read_exact(&mut greeting).await?;
-    let length = match greeting[..] {
+async fn read_header(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
+    let mut header = vec![0; BEFORE_CLIENT_ID];
+    stream.read_exact(&mut header).await?;
+    let length = match header[..] {
         [.., high, low] => i16::from_be_bytes([high, low]),
         _ => 0,
     };
     // A negative length means that the client id is null.
     let length = usize::try_from(length).unwrap_or(0);
-    greeting.resize(BEFORE_CLIENT_ID + length, 0);
-    stream.read_exact(&mut greeting[BEFORE_CLIENT_ID..]).await?;
-    Ok(greeting)
+    header.resize(BEFORE_CLIENT_ID + length, 0);
+    stream.read_exact(&mut header[BEFORE_CLIENT_ID..]).await?;
+    Ok(header)
 }
 
 /// Returns the calling node, according to its client id. `None` for tools, which may ask a controller, too.
-fn node_of(greeting: &[u8]) -> Option<NodeId> {
-    let client_id = std::str::from_utf8(greeting.get(BEFORE_CLIENT_ID..)?).ok()?;
+fn node_of(header: &[u8]) -> Option<NodeId> {
+    let client_id = std::str::from_utf8(header.get(BEFORE_CLIENT_ID..)?).ok()?;
     // Nodes use client ids like `7`, `raft-client-7` or `broker-7-fetcher-0`.
     let prefixes = ["raft-client-", "broker-", ""];
     let rest = prefixes.iter().find_map(|prefix| client_id.strip_prefix(prefix))?;

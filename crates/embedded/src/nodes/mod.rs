@@ -200,7 +200,7 @@ impl Nodes {
             (self.links.as_ref())
                 .ok_or_else(|| Error::Conflict("A single node has no others to be isolated from".into()))
         };
-        self.steer_proxies(Some(id));
+        self.update_proxies(Some(id));
         let acting = async {
             match action {
                 NodeAction::Kill => member.kill().await,
@@ -216,7 +216,7 @@ impl Nodes {
             Ok(())
         };
         let done = acting.await;
-        self.steer_proxies(None);
+        self.update_proxies(None);
         done
     }
 
@@ -308,7 +308,7 @@ impl Nodes {
     }
 
     /// Keeps the proxies away from nodes that are paused or isolated, and from the one that is about to change.
-    fn steer_proxies(&self, changing: Option<NodeId>) {
+    fn update_proxies(&self, changing: Option<NodeId>) {
         let unfit = self
             .statuses()
             .into_iter()

@@ -53,7 +53,7 @@ impl Nodes {
         self.check_is_whole_cluster().await?;
         let description = snapshot.map(|snapshot| self.read_description(snapshot)).transpose()?;
         self.kill_and_wait().await;
-        self.steer_proxies(None);
+        self.update_proxies(None);
         self.faults.iter().for_each(|faults| faults.clear());
         self.resets.iter().for_each(|resets| resets.note_reset());
         self.load(description).await?;

@@ -1,7 +1,7 @@
 //! One connection: hyper reads its request and writes the response, while a watchdog checks that the client keeps up.
 
 use crate::server::transport::Transport;
-use crate::server::{Options, Request, Server, unless_crowded};
+use crate::server::{Options, Request, Server, unless_overloaded};
 use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming};
 use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE};
@@ -101,7 +101,7 @@ impl Connection<'_> {
         let mut steps = self.step_timeout.subscribe();
         loop {
             let time_limit = *steps.borrow_and_update();
-            if let Err(error) = unless_crowded(|| self.server.is_crowded(), time_limit, steps.changed()).await {
+            if let Err(error) = unless_overloaded(|| self.server.is_overloaded(), time_limit, steps.changed()).await {
                 return error;
             }
         }

@@ -172,12 +172,17 @@ pub struct Server {
 impl Server {
     /// Waits for a permit of a handler's own limit. Fails if other clients need this connection's slot meanwhile.
     pub async fn acquire<'a>(&self, limit: &'a Semaphore) -> io::Result<SemaphorePermit<'a>> {
-        let permit = unless_crowded(|| self.is_crowded(), self.options.limits.busy_timeout, limit.acquire()).await?;
+        let permit = unless_overloaded(
+            || self.is_overloaded(),
+            self.options.limits.busy_timeout,
+            limit.acquire(),
+        )
+        .await?;
         permit.map_err(io::Error::other)
     }
 
     /// Whether slow clients must make room, because connections or memory are scarce.
-    fn is_crowded(&self) -> bool {
+    fn is_overloaded(&self) -> bool {
         self.connections.available_permits() == 0
             || self.body_memory.available_permits() < self.options.limits.body_memory / 2
     }
@@ -207,8 +212,8 @@ pub async fn serve(listener: Arc<TcpListener>, options: Options, handler: Box<dy
         system::spawn(async move {
             let serving = async {
                 // `readable` would not wait, because tokio assumes that a new connection has data.
-                let is_crowded = || silent_slot.semaphore().available_permits() == 0;
-                unless_crowded(is_crowded, first_byte_timeout, socket.peek(&mut [0])).await??;
+                let is_overloaded = || silent_slot.semaphore().available_permits() == 0;
+                unless_overloaded(is_overloaded, first_byte_timeout, socket.peek(&mut [0])).await??;
                 let _slot = server.connections.acquire().await;
                 drop(silent_slot);
                 connection::serve(socket, peer.ip().to_canonical(), &server).await
@@ -220,8 +225,8 @@ pub async fn serve(listener: Arc<TcpListener>, options: Options, handler: Box<dy
 }
 
 /// Runs a step, but gives up if it takes longer than `time_limit` while the server is crowded.
-async fn unless_crowded<T>(
-    is_crowded: impl Fn() -> bool,
+async fn unless_overloaded<T>(
+    is_overloaded: impl Fn() -> bool,
     time_limit: Duration,
     step: impl Future<Output = T>,
 ) -> io::Result<T> {
@@ -229,7 +234,7 @@ async fn unless_crowded<T>(
     loop {
         match timeout(time_limit, &mut step).await {
             Ok(done) => return Ok(done),
-            Err(_) if is_crowded() => return Err(io::ErrorKind::TimedOut.into()),
+            Err(_) if is_overloaded() => return Err(io::ErrorKind::TimedOut.into()),
             Err(_) => {}
         }
     }

@@ -169,7 +169,7 @@ impl<'a> Attempt<'a> {
                 self.copy_from_any(&others).await?;
             } else {
                 others.extend(self.partition.tiered_log().map(|_| REMOTE_STORAGE));
-                self.mend_segments(&others).await?;
+                self.repair_segments(&others).await?;
             }
         }
         let log = self.log.clone();
@@ -223,19 +223,19 @@ impl<'a> Attempt<'a> {
     }
 
     /// A segment without a source does not hold up the others.
-    async fn mend_segments(&mut self, others: &[NodeId]) -> io::Result<()> {
+    async fn repair_segments(&mut self, others: &[NodeId]) -> io::Result<()> {
         let mut result = Ok(());
         let mut from = 0;
         while let Some(range) = self.log.integrity.damage_in(from..Offset::MAX) {
             let offset = range.start.max(from);
             from = self.log.segment_end(offset).max(offset + 1);
-            result = result.and(self.mend_segment(offset, others).await);
+            result = result.and(self.repair_segment(offset, others).await);
         }
         result
     }
 
     /// Rebuilds the segment with this offset. Each batch comes from the first replica that has it.
-    async fn mend_segment(&mut self, damaged: Offset, others: &[NodeId]) -> io::Result<()> {
+    async fn repair_segment(&mut self, damaged: Offset, others: &[NodeId]) -> io::Result<()> {
         // Nothing is written as long as the attempt is sure to fail.
         let mut has_source =
             !self.accepted_loss.is_empty() || may_take_long(|| self.log.read_intact(damaged..Offset::MAX)).is_ok();

@@ -44,7 +44,7 @@ pub async fn format_if_empty(
     let Some(directory) = automatic::reserve_directory_id(config)? else {
         return Ok(());
     };
-    let inquiry = Inquiry {
+    let inquiry = PeerQuery {
         config,
         own: (config.node_id, directory),
     };
@@ -67,12 +67,12 @@ pub async fn format_if_empty(
     }
 }
 
-struct Inquiry<'a> {
+struct PeerQuery<'a> {
     config: &'a BrokerConfig,
     own: (NodeId, Uuid),
 }
 
-impl Inquiry<'_> {
+impl PeerQuery<'_> {
     async fn await_decision(&self, earlier: &mut Vec<Answer>) -> Decision {
         let (mut logged, mut logged_at) = (String::new(), Instant::now());
         loop {

@@ -83,7 +83,7 @@ pub struct Coordinators<M: Machine> {
 /// How long expired timers are handled before other tasks get the coordinator.
 const PIECE: Duration = Duration::from_millis(1);
 /// Pause before the next expired timers are handled, in which other tasks get the coordinator.
-const REST: Duration = Duration::from_millis(1);
+const TIMER_PAUSE: Duration = Duration::from_millis(1);
 /// How often postponed timers check whether the partition has enough in-sync replicas again.
 const UNTIL_IN_SYNC: Duration = Duration::from_millis(100);
 
@@ -202,14 +202,14 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         for shard in &shards {
             let is_loading = || shard.lock().machine().err() == Some(ErrorCode::CoordinatorLoadInProgress);
             while is_loading() {
-                tokio::time::sleep(REST).await;
+                tokio::time::sleep(TIMER_PAUSE).await;
             }
             shard.lock().move_timers(self.clock.uptime(), &left);
             shard.timers_changed.notify_one();
         }
         for shard in &shards {
             while shard.partition.state().has_enough_in_sync() && !shard.lock().is_idle(self.clock.uptime()) {
-                tokio::time::sleep(REST).await;
+                tokio::time::sleep(TIMER_PAUSE).await;
             }
         }
     }
@@ -297,7 +297,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
                 if !shard.partition.state().has_enough_in_sync() {
                     tokio::time::sleep(UNTIL_IN_SYNC).await;
                 } else if !self.expire(&shard) {
-                    tokio::time::sleep(REST).await;
+                    tokio::time::sleep(TIMER_PAUSE).await;
                 }
                 continue;
             }

@@ -148,7 +148,7 @@ impl TransactionCoordinators {
             // Markers are routed by the newest image. If a topic is already deleted there, it would get none, although a new topic
             // of that name may exist and take the records.
             let newest = is_switched_on(Rule::CheckNewestImage).then(|| self.published.newest());
-            match objections(newest.as_deref().unwrap_or(image), &topics, |_| false) {
+            match partition_errors(newest.as_deref().unwrap_or(image), &topics, |_| false) {
                 Some(errors) => Ok(errors),
                 None => self.add_or_verify(image, transaction, version).await,
             }
@@ -274,7 +274,7 @@ pub fn refused(
     transaction: &AddPartitionsToTxnTransaction,
     is_forbidden: impl Fn(&AddPartitionsToTxnTopic) -> bool,
 ) -> Option<AddPartitionsToTxnResult> {
-    let errors = objections(image, &transaction.topics, is_forbidden)?;
+    let errors = partition_errors(image, &transaction.topics, is_forbidden)?;
     Some(result(
         transaction.transactional_id.clone(),
         transaction.topics.clone(),
@@ -288,7 +288,7 @@ pub fn failed(transaction: AddPartitionsToTxnTransaction, error: ErrorCode) -> A
 }
 
 /// Errors for all partitions if any of them is refused, because then none is added. `None` if there is no objection.
-fn objections(
+fn partition_errors(
     image: &Image,
     topics: &[AddPartitionsToTxnTopic],
     is_forbidden: impl Fn(&AddPartitionsToTxnTopic) -> bool,

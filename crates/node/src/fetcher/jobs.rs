@@ -28,7 +28,7 @@ const GRACE_PERIOD: Duration = Duration::from_millis(1);
 
 /// Number of failures before a problem is logged. A few are normal, because brokers learn of a metadata change at
 /// different times.
-const PASSING: u32 = 10;
+const TRANSIENT_FAILURES: u32 = 10;
 
 /// The jobs of one fetcher. Dropping this cancels those that have not begun.
 pub struct Jobs {
@@ -40,8 +40,8 @@ pub struct Jobs {
 
 /// Access to the logs of one fetcher, which it shares with its jobs.
 pub struct FollowedLogs {
-    pub around: Arc<FetcherContext>,
-    pub post: Arc<Assignment>,
+    pub context: Arc<FetcherContext>,
+    pub assignment: Arc<Assignment>,
     pub leader: NodeId,
     /// Set if a response came too late for its leader epoch. The leader assumes that this replica knows what it has sent.
     pub has_missed_response: AtomicBool,
@@ -85,15 +85,15 @@ impl Jobs {
     pub fn carry_out(&mut self, key: PartitionKey, asked: RequestedPartition, step: Step) {
         let logs = &self.logs;
         let ticket = Ticket::new(key, asked, Some(&step));
-        if let Some(planned) = logs.around.replicas.get_planned(key.0, key.1) {
+        if let Some(planned) = logs.context.replicas.get_planned(key.0, key.1) {
             // A new partition is fetched like an empty log, and needs none until records come.
             let is_idle = matches!(&step, Step::Append(fetched) if fetched.records.is_empty());
-            if (is_idle || matches!(step, Step::LookUp)) && planned.plan.is_new_on(logs.around.node_id) {
+            if (is_idle || matches!(step, Step::LookUp)) && planned.plan.is_new_on(logs.context.node_id) {
                 return logs.settle(&ticket, Ok(FollowerProgress::EMPTY));
             }
             return self.spawn(ticket, Work::Step(step), Queue::Creation, None);
         }
-        let now = logs.around.clock.now();
+        let now = logs.context.clock.now();
         let try_quickly = |partition: &Partition| {
             let next = partition
                 .is_quick(&step)
@@ -131,24 +131,24 @@ impl Jobs {
     /// `queue` is used if commits may wait for this replica. `hold` is from an append that came before this step.
     fn spawn(&mut self, mut ticket: Ticket, mut work: Work, queue: Queue, hold: Option<Hold>) {
         let logs = self.logs.clone();
-        let mut followed = logs.post.followed.lock();
+        let mut followed = logs.assignment.followed.lock();
         let queue = if followed.is_awaited(&ticket.key) {
             queue
         } else {
             Queue::CatchUp
         };
-        ticket.job = followed.begin_job(&ticket.key, ticket.asked.leader_epoch, logs.around.clock.uptime());
+        ticket.job = followed.begin_job(&ticket.key, ticket.asked.leader_epoch, logs.context.clock.uptime());
         drop(followed);
         if ticket.job.is_none() {
             return logs.settle(&ticket, Err(superseded()));
         }
-        let memory = logs.around.job_memory[queue as usize].clone();
+        let memory = logs.context.job_memory[queue as usize].clone();
         let kept = keep_records(&mut work, &memory);
         let mut is_new = Some(self.new_jobs.subscribe());
         self.tasks.spawn(async move {
             let of_job = logs.clone();
             let job = move || of_job.run_job(&ticket, &work);
-            let done = logs.around.brokers.slow_work.run(queue, job).await;
+            let done = logs.context.brokers.slow_work.run(queue, job).await;
             if let Err(size) = kept {
                 // Asking again is of no use until there is room.
                 drop(memory.acquire_many(size).await);
@@ -164,7 +164,7 @@ impl Jobs {
                 hold.wait().await;
             }
             logs.settle(&ticket, done);
-            logs.post.changed.notify_one();
+            logs.assignment.changed.notify_one();
             drop(is_new);
         });
     }
@@ -176,11 +176,11 @@ impl FollowedLogs {
             // The job may have waited for long. Any later step of the fetcher needs the claim that this one holds now.
             if !ticket
                 .job
-                .is_some_and(|job| self.post.followed.lock().has_job(&ticket.key, job))
+                .is_some_and(|job| self.assignment.followed.lock().has_job(&ticket.key, job))
             {
                 return Err(superseded());
             }
-            let progress = work.run(partition, &ticket.asked, self.around.clock.now())?;
+            let progress = work.run(partition, &ticket.asked, self.context.clock.now())?;
             let Work::Step(step) = work else {
                 return Ok((progress, None));
             };
@@ -192,10 +192,10 @@ impl FollowedLogs {
     fn hold(&self, key: &PartitionKey, partition: &Partition, step: &Step) -> Option<Hold> {
         let Step::Append(fetched) = step else { return None };
         let writer = || {
-            self.post
+            self.assignment
                 .followed
                 .lock()
-                .note_saturation(key, self.around.clock.uptime())
+                .note_saturation(key, self.context.clock.uptime())
         };
         partition.state().log.dir.hold(fetched.records.len(), writer)
     }
@@ -208,12 +208,12 @@ impl FollowedLogs {
         act: impl FnOnce(&Partition) -> Result<T, Rejection>,
     ) -> Result<T, Rejection> {
         let act_alone = || {
-            let found = self.around.replicas.find_existing(key.0, key.1);
+            let found = self.context.replicas.find_existing(key.0, key.1);
             let partition = found.map_err(|error| Rejection::new(error, "this broker has no log for the partition"))?;
             // After a change of `num.replica.fetchers`, two fetchers know this log in the same leader epoch. The old one could
             // remove what the new one has copied. So it checks under the claim that it has not been replaced.
             match partition.fetcher_claim.take() {
-                Some(_claim) if !self.post.is_retired.load(Ordering::Acquire) => act(&partition),
+                Some(_claim) if !self.assignment.is_retired.load(Ordering::Acquire) => act(&partition),
                 _ => Err(superseded()),
             }
         };
@@ -231,20 +231,24 @@ impl FollowedLogs {
         {
             self.has_missed_response.store(true, Ordering::Relaxed);
         }
-        let done = done.map_err(|rejection| (rejection, (self.around.config)().replica_fetch_backoff_ms()));
-        let mut followed = self.post.followed.lock();
+        let done = done.map_err(|rejection| (rejection, (self.context.config)().replica_fetch_backoff_ms()));
+        let mut followed = self.assignment.followed.lock();
         let (rejection, max_pause_ms) = match done {
             _ if ticket.job.is_some_and(|job| !followed.has_job(key, job)) => return,
             Ok(progress) if ticket.is_progress => return followed.done(key, epoch, progress),
             Ok(progress) => return followed.found(key, epoch, progress),
             Err(failure) => failure,
         };
-        let failures = followed.failed(key, epoch, self.around.clock.uptime(), max_pause_ms.into());
+        let failures = followed.failed(key, epoch, self.context.clock.uptime(), max_pause_ms.into());
         drop(followed);
-        let logged_at = if passes(rejection.code) { PASSING } else { 1 };
+        let logged_at = if is_transient(rejection.code) {
+            TRANSIENT_FAILURES
+        } else {
+            1
+        };
         // A stalled disk is logged once for all its partitions.
-        if failures == logged_at && !self.around.replicas.is_suspended(*key) {
-            let image = self.around.image();
+        if failures == logged_at && !self.context.replicas.is_suspended(*key) {
+            let image = self.context.image();
             let topic = image.topic_by_id(key.0).map_or("", |topic| &topic.name);
             warn!(
                 "{topic}-{} does not follow broker {}: {}",
@@ -278,7 +282,7 @@ fn panicked() -> Rejection {
 }
 
 /// Whether an error usually disappears by itself, because brokers learn of a metadata change at different times.
-fn passes(error: ErrorCode) -> bool {
+fn is_transient(error: ErrorCode) -> bool {
     matches!(
         error,
         ErrorCode::NotLeaderOrFollower

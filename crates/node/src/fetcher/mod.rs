@@ -75,7 +75,7 @@ type FetcherKey = (NodeId, usize);
 /// All running fetchers, and which of them follows a partition.
 #[derive(Default)]
 struct Running {
-    posts: HashMap<FetcherKey, (Arc<Assignment>, JoinHandle<()>)>,
+    assignments: HashMap<FetcherKey, (Arc<Assignment>, JoinHandle<()>)>,
     places: HashMap<PartitionKey, FetcherKey>,
     /// Value of `num.replica.fetchers` when the partitions were assigned.
     each: usize,
@@ -85,7 +85,7 @@ struct Running {
 
 /// The fetchers of this broker.
 pub struct Fetchers {
-    around: Arc<FetcherContext>,
+    context: Arc<FetcherContext>,
     running: Mutex<Running>,
     /// Each task holds a receiver until it ends.
     alive: watch::Sender<()>,
@@ -98,7 +98,7 @@ impl Fetchers {
         clock: SharedClock,
         config: impl Fn() -> Arc<BrokerConfig> + Send + Sync + 'static,
     ) -> Fetchers {
-        let around = FetcherContext {
+        let context = FetcherContext {
             node_id: replica_manager.node_id,
             replicas: replica_manager.replicas.clone(),
             brokers: replica_manager.brokers.clone(),
@@ -109,7 +109,7 @@ impl Fetchers {
             broker_epoch: watch::Sender::new(None),
         };
         Fetchers {
-            around: Arc::new(around),
+            context: Arc::new(context),
             running: Mutex::default(),
             alive: watch::Sender::new(()),
         }
@@ -118,12 +118,12 @@ impl Fetchers {
     /// Call this when the broker is registered. Fetchers start only then, because their requests contain the broker
     /// epoch.
     pub fn begin(&self, broker_epoch: Arc<AtomicI64>) {
-        self.around.broker_epoch.send_replace(Some(broker_epoch));
+        self.context.broker_epoch.send_replace(Some(broker_epoch));
     }
 
     /// Applies changed metadata. Call this after the partitions have taken their new roles.
     pub fn follow(&self, image: &Arc<Image>, changes: &Changes) {
-        self.around.image.store(image.clone());
+        self.context.image.store(image.clone());
         let mut running = self.running.lock();
         if running.stopped {
             return;
@@ -132,7 +132,7 @@ impl Fetchers {
             let partitions = topic.partitions().iter();
             partitions.for_each(|partition| running.leave(&(topic.id, partition.index)));
         }
-        let each = (self.around.config)().replica_fetchers(system::cores());
+        let each = (self.context.config)().replica_fetchers(system::cores());
         // `num.replica.fetchers` can change while the broker runs. Then all partitions are distributed anew.
         if std::mem::replace(&mut running.each, each) != each {
             self.reassign(&mut running, image);
@@ -142,8 +142,8 @@ impl Fetchers {
             .iter()
             .for_each(|key| self.place(&mut running, image, key));
         // Fetchers without partitions end, which also closes their connections.
-        running.posts.retain(|_, (post, task)| {
-            let is_needed = !post.followed.lock().is_empty();
+        running.assignments.retain(|_, (assignment, task)| {
+            let is_needed = !assignment.followed.lock().is_empty();
             if !is_needed {
                 task.abort();
             }
@@ -151,13 +151,16 @@ impl Fetchers {
         });
         if !changes.configs.is_empty() {
             // Wakes throttled fetchers, because the limit may have changed.
-            running.posts.values().for_each(|(post, _)| post.changed.notify_one());
+            running
+                .assignments
+                .values()
+                .for_each(|(assignment, _)| assignment.changed.notify_one());
         }
     }
 
     /// Starts new fetchers for all partitions, because the present ones may be blocked.
     pub fn replace_all(&self) {
-        self.reassign(&mut self.running.lock(), &self.around.image());
+        self.reassign(&mut self.running.lock(), &self.context.image());
     }
 
     fn reassign(&self, running: &mut Running, image: &Image) {
@@ -169,7 +172,7 @@ impl Fetchers {
     /// Assigns a partition to a fetcher for its current leader, and starts that fetcher if needed. If this broker does
     /// not follow the partition, it is only removed from its previous fetcher.
     fn place(&self, running: &mut Running, image: &Image, key: &PartitionKey) {
-        let node_id = self.around.node_id;
+        let node_id = self.context.node_id;
         let partition = image.partition(key.0, key.1);
         let followed = partition.filter(|partition| {
             partition.has_leader() && partition.leader != node_id && partition.replicas.contains(&node_id)
@@ -182,21 +185,22 @@ impl Fetchers {
             running.leave(key);
         }
         running.places.insert(*key, place);
-        let (post, _) = running.posts.entry(place).or_insert_with(|| self.spawn(place));
-        post.followed
+        let (assignment, _) = running.assignments.entry(place).or_insert_with(|| self.spawn(place));
+        assignment
+            .followed
             .lock()
             .follow(*key, partition.leader_epoch, partition.isr.contains(&node_id));
-        post.changed.notify_one();
+        assignment.changed.notify_one();
     }
 
     /// Starts the task of a fetcher. It waits until this broker is registered, and begins again after a panic.
     fn spawn(&self, (leader, number): FetcherKey) -> (Arc<Assignment>, JoinHandle<()>) {
-        let around = self.around.clone();
-        let post = Arc::new(Assignment::default());
-        let given = post.clone();
+        let context = self.context.clone();
+        let assignment = Arc::new(Assignment::default());
+        let given = assignment.clone();
         let alive = self.alive.subscribe();
         let task = system::spawn(async move {
-            let mut registered = around.broker_epoch.subscribe();
+            let mut registered = context.broker_epoch.subscribe();
             let Some(epoch) = registered
                 .wait_for(Option::is_some)
                 .await
@@ -207,8 +211,8 @@ impl Fetchers {
             };
             loop {
                 let logs = FollowedLogs {
-                    around: around.clone(),
-                    post: given.clone(),
+                    context: context.clone(),
+                    assignment: given.clone(),
                     leader,
                     has_missed_response: AtomicBool::new(false),
                     _alive: alive.clone(),
@@ -223,7 +227,7 @@ impl Fetchers {
                 tokio::time::sleep(AFTER_BREAKING_OFF).await;
             }
         });
-        (post, task)
+        (assignment, task)
     }
 
     /// Stops all fetchers. Nothing is appended any more after this returns.
@@ -240,8 +244,8 @@ impl Fetchers {
 impl Running {
     /// Aborts all fetchers, and returns their partitions.
     fn retire_all(&mut self) -> Vec<PartitionKey> {
-        for (_, (post, task)) in self.posts.drain() {
-            post.is_retired.store(true, Ordering::Release);
+        for (_, (assignment, task)) in self.assignments.drain() {
+            assignment.is_retired.store(true, Ordering::Release);
             task.abort();
         }
         self.places.drain().map(|(key, _)| key).collect()
@@ -250,9 +254,9 @@ impl Running {
     /// Removes a partition from its fetcher. The fetcher itself ends in `follow`, if it has nothing left.
     fn leave(&mut self, key: &PartitionKey) {
         if let Some(place) = self.places.remove(key)
-            && let Some((post, _)) = self.posts.get(&place)
+            && let Some((assignment, _)) = self.assignments.get(&place)
         {
-            post.followed.lock().leave(key);
+            assignment.followed.lock().leave(key);
         }
     }
 }

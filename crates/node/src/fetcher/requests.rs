@@ -28,13 +28,13 @@ impl FollowerIdentity {
     pub fn fetch(
         self,
         config: &BrokerConfig,
-        questions: FetchContent,
+        content: FetchContent,
         now: Uptime,
         until: Option<Uptime>,
     ) -> FetchRequest {
         let partition_bytes = config.replica_fetch_max_bytes();
         let mut topics: Vec<FetchTopic> = Vec::new();
-        for ((topic_id, index), asked) in questions.ask {
+        for ((topic_id, index), asked) in content.ask {
             let partition = partition(index, asked, partition_bytes);
             match topics.last_mut().filter(|last| last.topic_id == topic_id) {
                 Some(last) => last.partitions.push(partition),
@@ -57,10 +57,10 @@ impl FollowerIdentity {
             max_wait_ms: left.map_or(max, |left| left.min(max)),
             min_bytes: config.replica_fetch_min_bytes(),
             max_bytes: config.replica_fetch_response_max_bytes(),
-            session_id: questions.session_id,
-            session_epoch: questions.session_epoch,
+            session_id: content.session_id,
+            session_epoch: content.session_epoch,
             topics,
-            forgotten_topics_data: forgotten(questions.forget),
+            forgotten_topics_data: forgotten(content.forget),
             ..FetchRequest::default()
         }
     }

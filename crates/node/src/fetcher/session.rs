@@ -42,7 +42,7 @@ impl Session {
     /// Starts a session with all partitions; `None` if there are none.
     pub fn begin(&mut self, all: Vec<(PartitionKey, RequestedPartition)>) -> Option<FetchContent> {
         self.asked = all.iter().copied().collect();
-        self.questions(all, Vec::new())
+        self.content(all, Vec::new())
     }
 
     /// Continues the session with changed partitions; `None` if nothing is fetched any more.
@@ -59,16 +59,12 @@ impl Session {
                 _ => {}
             }
         }
-        self.questions(ask, forget)
+        self.content(ask, forget)
     }
 
     /// Returns `None` if there is nothing to fetch and nothing to forget. A request without any change is still needed,
     /// because it fetches all partitions of the session.
-    fn questions(
-        &self,
-        ask: Vec<(PartitionKey, RequestedPartition)>,
-        forget: Vec<PartitionKey>,
-    ) -> Option<FetchContent> {
+    fn content(&self, ask: Vec<(PartitionKey, RequestedPartition)>, forget: Vec<PartitionKey>) -> Option<FetchContent> {
         let is_something = !self.asked.is_empty() || !forget.is_empty();
         is_something.then_some(FetchContent {
             session_id: self.id,
@@ -117,7 +113,7 @@ mod tests {
         ((Uuid::ONE, index), RequestedPartition { leader_epoch, progress })
     }
 
-    fn questions(
+    fn content(
         id: i32,
         epoch: i32,
         ask: &[(PartitionKey, RequestedPartition)],
@@ -135,24 +131,24 @@ mod tests {
     fn an_incremental_fetch_request_contains_only_changed_partitions() {
         let mut session = Session::default();
         let all = [at(0, 5), at(1, 5)];
-        assert_eq!(session.begin(all.to_vec()), questions(0, 0, &all, &[]));
+        assert_eq!(session.begin(all.to_vec()), content(0, 0, &all, &[]));
         session.answered(7);
         let changes = |(key, asked): (PartitionKey, RequestedPartition)| (key, Some(asked));
         assert_eq!(
             session.continue_with(vec![changes(at(0, 6)), changes(at(1, 5))]),
-            questions(7, 1, &[at(0, 6)], &[])
+            content(7, 1, &[at(0, 6)], &[])
         );
         session.answered(7);
-        assert_eq!(session.continue_with(Vec::new()), questions(7, 2, &[], &[]));
+        assert_eq!(session.continue_with(Vec::new()), content(7, 2, &[], &[]));
         session.answered(7);
         let (gone, _) = at(1, 5);
-        assert_eq!(session.continue_with(vec![(gone, None)]), questions(7, 3, &[], &[gone]));
+        assert_eq!(session.continue_with(vec![(gone, None)]), content(7, 3, &[], &[gone]));
         assert_eq!((session.asked(&gone), session.asked.len()), (None, 1));
         assert_eq!(session.asked(&at(0, 6).0), Some(&at(0, 6).1));
         session.answered(7);
         assert_eq!(
             session.continue_with(vec![(at(0, 6).0, None)]),
-            questions(7, 4, &[], &[at(0, 6).0])
+            content(7, 4, &[], &[at(0, 6).0])
         );
         session.answered(0);
         assert!(!session.can_continue());
@@ -179,7 +175,7 @@ mod tests {
         let mut session = Session::default();
         for _ in 0..2 {
             assert!(!session.can_continue());
-            assert_eq!(session.begin(vec![at(0, 5)]), questions(0, 0, &[at(0, 5)], &[]));
+            assert_eq!(session.begin(vec![at(0, 5)]), content(0, 0, &[at(0, 5)], &[]));
             session.answered(0);
         }
         session.answered(7);
@@ -187,7 +183,7 @@ mod tests {
         assert!(!session.can_continue());
         assert_eq!(
             session.begin(vec![at(0, 5)]),
-            questions(7, 0, &[at(0, 5)], &[]),
+            content(7, 0, &[at(0, 5)], &[]),
             "the leader is told which session is over"
         );
     }

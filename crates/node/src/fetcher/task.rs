@@ -28,11 +28,11 @@ use tracing::warn;
 
 /// If a response has more bytes of records, it is processed as blocking work, so that the other tasks of this thread
 /// move to another thread.
-const MUCH: usize = 64 << 10;
+const MAX_QUICK_BYTES: usize = 64 << 10;
 /// A task that follows one leader.
 pub struct Fetcher {
-    around: Arc<FetcherContext>,
-    post: Arc<Assignment>,
+    context: Arc<FetcherContext>,
+    assignment: Arc<Assignment>,
     leader: RemoteBroker,
     jobs: Jobs,
     session: Session,
@@ -52,10 +52,10 @@ struct PartitionAnswer {
 
 impl Fetcher {
     pub fn new(logs: FollowedLogs, number: usize, broker_epoch: Arc<AtomicI64>) -> Fetcher {
-        let client_id = format!("broker-{}-fetcher-{number}{OWN_SUFFIX}", logs.around.node_id);
+        let client_id = format!("broker-{}-fetcher-{number}{OWN_SUFFIX}", logs.context.node_id);
         Fetcher {
-            around: logs.around.clone(),
-            post: logs.post.clone(),
+            context: logs.context.clone(),
+            assignment: logs.assignment.clone(),
             leader: RemoteBroker::new(logs.leader, client_id),
             jobs: Jobs::new(logs),
             session: Session::default(),
@@ -68,15 +68,15 @@ impl Fetcher {
     /// Fetches until the task is aborted.
     pub async fn run(mut self) {
         loop {
-            self.look();
+            self.look_up_new_logs();
             self.jobs.let_quick_ones_end().await;
             let now = self.now();
-            let (questions, until) = self.next(now);
-            let Some(questions) = questions else {
-                self.rest(until).await;
+            let (content, until) = self.next(now);
+            let Some(content) = content else {
+                self.wait_for_work(until).await;
                 continue;
             };
-            if let Err(error) = self.fetch(questions, now, until).await {
+            if let Err(error) = self.fetch(content, now, until).await {
                 self.session.start_over();
                 self.failed(&error).await;
             }
@@ -84,14 +84,14 @@ impl Fetcher {
     }
 
     /// Looks up the state of logs that are new to this fetcher. Some of them must be created first.
-    fn look(&mut self) {
+    fn look_up_new_logs(&mut self) {
         // A partition without new records is fetched without a look at its log. If its disk has failed, those fetches
         // would keep it in the ISR.
-        let failed_logs = self.around.replicas.failures();
+        let failed_logs = self.context.replicas.failures();
         if std::mem::replace(&mut self.failed_logs, failed_logs) != failed_logs {
-            self.post.followed.lock().forget_logs();
+            self.assignment.followed.lock().forget_logs();
         }
-        let unknown = self.post.followed.lock().unknown(self.now());
+        let unknown = self.assignment.followed.lock().unknown(self.now());
         for (key, leader_epoch) in unknown {
             let progress = FollowerProgress::EMPTY;
             self.jobs
@@ -101,9 +101,9 @@ impl Fetcher {
 
     /// The next request, if there is one, and the time at which the one after that is due.
     fn next(&mut self, now: Uptime) -> (Option<FetchContent>, Option<Uptime>) {
-        let throttle = &self.around.brokers.throttles.follower;
+        let throttle = &self.context.brokers.throttles.follower;
         let free_at = throttle.free_at(now);
-        let mut followed = self.post.followed.lock();
+        let mut followed = self.assignment.followed.lock();
         let mut until = followed.until(now);
         let throttled = |(topic_id, index): &PartitionKey| throttle.concerns(*topic_id, *index);
         if followed.hold_back((free_at != now).then_some(throttled), now) {
@@ -113,17 +113,17 @@ impl Fetcher {
         if self.jobs.logs.has_missed_response.swap(false, Ordering::Relaxed) {
             self.session.start_over();
         }
-        let questions = if self.session.can_continue() {
+        let content = if self.session.can_continue() {
             self.session.continue_with(followed.changes())
         } else {
             self.session.begin(followed.all())
         };
-        (questions, until)
+        (content, until)
     }
 
     /// Waits while there is nothing to fetch: until the partitions change, or until a pause or the throttle ends.
-    async fn rest(&self, until: Option<Uptime>) {
-        let changed = self.post.changed.notified();
+    async fn wait_for_work(&self, until: Option<Uptime>) {
+        let changed = self.assignment.changed.notified();
         match until {
             // The reason for the end of the wait does not matter, because the next round checks everything.
             Some(until) => drop(timeout(self.now().until(until), changed).await),
@@ -132,10 +132,10 @@ impl Fetcher {
     }
 
     /// Sends one request and processes the response. An error means that the request has failed as a whole.
-    async fn fetch(&mut self, questions: FetchContent, now: Uptime, until: Option<Uptime>) -> io::Result<()> {
-        let image = self.around.image();
-        let config = (self.around.config)();
-        let request = self.requester().fetch(&config, questions, now, until);
+    async fn fetch(&mut self, content: FetchContent, now: Uptime, until: Option<Uptime>) -> io::Result<()> {
+        let image = self.context.image();
+        let config = (self.context.config)();
+        let request = self.requester().fetch(&config, content, now, until);
         let version = MetadataVersion::replica_fetch_version;
         let answer = self.leader.ask(&image, &config, version, &request).await?;
         match ErrorCode::from_code(answer.error_code) {
@@ -149,7 +149,7 @@ impl Fetcher {
         }
         self.session.answered(answer.session_id);
         self.failures = 0;
-        let lost = self.take_in(answer);
+        let lost = self.process_response(answer);
         if !lost.is_empty() {
             self.find_ranges(lost, &image, &config).await?;
         }
@@ -160,13 +160,13 @@ impl Fetcher {
     /// registers again.
     fn requester(&self) -> FollowerIdentity {
         FollowerIdentity {
-            node_id: self.around.node_id,
+            node_id: self.context.node_id,
             broker_epoch: self.broker_epoch.load(Ordering::Relaxed),
         }
     }
 
     /// Processes a response. Returns the partitions whose requested offset the leader does not have.
-    fn take_in(&mut self, response: FetchResponse) -> Vec<(PartitionKey, RequestedPartition)> {
+    fn process_response(&mut self, response: FetchResponse) -> Vec<(PartitionKey, RequestedPartition)> {
         let mut answers = Vec::new();
         let mut bytes = 0;
         for topic in response.responses {
@@ -179,9 +179,13 @@ impl Fetcher {
                 }
             }
         }
-        self.around.brokers.replication.bytes_in.add(bytes as u64);
+        self.context.brokers.replication.bytes_in.add(bytes as u64);
         let apply = || answers.into_iter().filter_map(|answer| self.apply(answer)).collect();
-        if bytes > MUCH { may_take_long(apply) } else { apply() }
+        if bytes > MAX_QUICK_BYTES {
+            may_take_long(apply)
+        } else {
+            apply()
+        }
     }
 
     /// Changes the log of one partition as the response demands. Returns its request if the leader lacks that offset.
@@ -195,18 +199,18 @@ impl Fetcher {
             && theirs.last_deleted_epoch >= 0
         {
             let (start, last_deleted) = (theirs.start, theirs.last_deleted_epoch);
-            let (step, now) = (Step::ConfirmDeleted { start, last_deleted }, self.around.clock.now());
+            let (step, now) = (Step::ConfirmDeleted { start, last_deleted }, self.context.clock.now());
             // After an error, the next step fails, too.
             let _ = self
                 .jobs
                 .logs
                 .with_partition(&key, |partition| partition.take_step(asked.leader_epoch, &step, now));
         }
-        let throttle = &self.around.brokers.throttles.follower;
+        let throttle = &self.context.brokers.throttles.follower;
         if let Some(records) = data.records.as_ref().filter(|_| throttle.concerns(key.0, key.1)) {
             throttle.copied(records.len() as u64, self.now());
         }
-        let action = self.post.followed.lock().read(&key, &asked, data);
+        let action = self.assignment.followed.lock().read(&key, &asked, data);
         match action {
             NextAction::Step(step) => self.jobs.carry_out(key, asked, step),
             NextAction::Refused(error) => self.jobs.refused(key, asked, error),
@@ -287,7 +291,7 @@ impl Fetcher {
         if self.failures == 1 {
             warn!("Broker {} cannot be followed: {error}", self.leader.id);
         }
-        let longest = (self.around.config)().replica_fetch_backoff_ms().into();
+        let longest = (self.context.config)().replica_fetch_backoff_ms().into();
         let pause = milliseconds(pause(self.failures, longest));
         self.failures = self.failures.saturating_add(1);
         // Metadata changes do not end the pause, because many arrive while brokers start and stop.
@@ -295,6 +299,6 @@ impl Fetcher {
     }
 
     fn now(&self) -> Uptime {
-        self.around.clock.uptime()
+        self.context.clock.uptime()
     }
 }

@@ -199,7 +199,7 @@ impl MetadataFiles {
         loop {
             let ids: Vec<SnapshotId> = self.snapshots().iter().copied().collect();
             let [oldest, next, ..] = ids[..] else { break };
-            if !self.is_expendable(&ids, oldest, now) {
+            if !self.may_be_deleted(&ids, oldest, now) {
                 break;
             }
             let advanced = self.log.advance_log_start(next.end_offset);
@@ -219,7 +219,7 @@ impl MetadataFiles {
 
     /// Whether retention demands to remove the oldest snapshot: the log and all snapshots together are too large, or
     /// its last record is too old.
-    fn is_expendable(&self, all: &[SnapshotId], oldest: SnapshotId, now: Timestamp) -> bool {
+    fn may_be_deleted(&self, all: &[SnapshotId], oldest: SnapshotId, now: Timestamp) -> bool {
         let snapshots: u64 = all.iter().map(|id| snapshots::size(&self.folder, *id)).sum();
         let bytes = i64::try_from(self.log.size().saturating_add(snapshots)).unwrap_or(i64::MAX);
         if self.settings.retention_bytes >= 0 && bytes > self.settings.retention_bytes {

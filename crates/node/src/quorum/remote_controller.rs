@@ -1,6 +1,6 @@
 //! Sends requests to a controller in another process: those of this broker, and those of clients, which it forwards.
 //!
-//! A connection carries one request at a time. So there are four of them (`Lane`), and a slow request of a client
+//! A connection carries one request at a time. So there are four of them (`ControllerConnection`), and a slow request of a client
 //! cannot delay a heartbeat or an ISR change.
 //!
 //! A client's request is wrapped in an Envelope (KIP-590), and retried until a controller accepts it or the time is up.
@@ -65,14 +65,14 @@ const GRACE_PERIOD: Duration = Duration::from_millis(500);
 /// The connections of this broker to the quorum leader.
 pub struct RemoteController {
     /// For registration and heartbeats, which must not wait for other requests.
-    life: Lane,
+    life: ControllerConnection,
     /// For AlterPartition, AssignReplicasToDirs and AllocateProducerIds.
-    partitions: Lane,
+    partitions: ControllerConnection,
     /// For the requests of clients, and for the creation of internal topics.
-    forwarding: Lane,
+    forwarding: ControllerConnection,
     /// For large requests. Even clients without any permissions can send them, and other requests must not wait behind
     /// them.
-    large: Lane,
+    large: ControllerConnection,
     /// APIs that the controller supports; `None` before its first response.
     served: Arc<ArcSwapOption<Vec<ApiVersion>>>,
     forwarding_timeout: Duration,
@@ -110,7 +110,7 @@ impl RemoteController {
         let deaths = Arc::new(watch::Sender::new(0));
         let time_limit = milliseconds(config.controller_socket_timeout_ms());
         let session = milliseconds(config.broker_session_timeout_ms());
-        let lane = |time_limit| Lane {
+        let lane = |time_limit| ControllerConnection {
             served: Arc::clone(&served),
             time_limit,
             leader: leader.clone(),
@@ -218,7 +218,7 @@ pub(crate) fn unreadable(error: DecodeError) -> NotForwarded {
 }
 
 /// A connection to the controller that carries one request at a time.
-struct Lane {
+struct ControllerConnection {
     served: Arc<ArcSwapOption<Vec<ApiVersion>>>,
     /// Time limit for a request, including the connection setup.
     time_limit: Duration,
@@ -238,7 +238,7 @@ struct LaneState {
     unanswered: bool,
 }
 
-impl Lane {
+impl ControllerConnection {
     /// Sends a request in the newest version that both sides support.
     async fn call<Q: Request>(&self, request: &Q) -> io::Result<Q::Answer> {
         self.exchange(request).await?.read().map_err(io::Error::other)
@@ -308,7 +308,7 @@ fn newest_version(request: &dyn AnyRequest, served: &[ApiVersion]) -> io::Result
 
 impl RemoteController {
     /// Sends one of this broker's own requests. Every failure becomes `Unreachable`, and its cause is only logged.
-    async fn ask<Q: Request>(&self, lane: &Lane, request: Q) -> Result<Q::Answer, Unreachable> {
+    async fn ask<Q: Request>(&self, lane: &ControllerConnection, request: Q) -> Result<Q::Answer, Unreachable> {
         lane.call(&request).await.map_err(|error| {
             debug!("the controller did not answer (API key {}): {error}", Q::KEY);
             Unreachable

@@ -46,7 +46,7 @@ fn shortened(name: &str) -> String {
 }
 
 /// Quotes a name that could pass for the rest of the line.
-fn unmistakable(name: &str) -> String {
+fn quoted_if_needed(name: &str) -> String {
     let shown = shortened(name);
     if name.contains(|letter: char| letter.is_whitespace() || letter == '"') {
         format!("{shown:?}")
@@ -101,7 +101,7 @@ impl Access {
                 if allows { "Allowed" } else { "Denied" },
                 self.requester.host,
                 resource.kind().audit_name(),
-                unmistakable(resource.name()),
+                quoted_if_needed(resource.name()),
                 self.api,
             )
         };

@@ -19,7 +19,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The errors after which a producer sends the same batch again.
-const PASSING: [ErrorCode; 6] = [
+const RETRIED_ERRORS: [ErrorCode; 6] = [
     ErrorCode::RequestTimedOut,
     ErrorCode::UnknownTopicOrPartition,
     ErrorCode::UnknownTopicId,
@@ -102,7 +102,7 @@ impl RefusedBatches {
 
     /// Call this if a batch gets an error, also from `error_for` or after its append.
     pub fn note(&self, batch: &Numbered, error: ErrorCode) {
-        if !PASSING.contains(&error) {
+        if !RETRIED_ERRORS.contains(&error) {
             return;
         }
         let mut refusals = self.refusals.lock();

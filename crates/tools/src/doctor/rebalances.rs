@@ -26,7 +26,7 @@ const MIN_SUBSCRIPTIONS: usize = 5;
 
 /// What a client keeps doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Habit {
+enum Pattern {
     PollsLate,
     TimesOut,
     /// A static member does not leave when it is too slow, so that looks like a crash.
@@ -37,7 +37,7 @@ enum Habit {
 
 /// What the history of a group says about one client.
 #[derive(Default)]
-struct Conduct<'a> {
+struct ClientHistory<'a> {
     is_static: bool,
     slow_polls: usize,
     /// The length of the longest chain of departures.
@@ -52,19 +52,19 @@ struct Conduct<'a> {
 }
 
 pub async fn check(cluster: &Cluster, brokers: &Brokers) -> Vec<Finding> {
-    let mut found = BTreeMap::<Habit, (String, Vec<String>)>::new();
+    let mut found = BTreeMap::<Pattern, (String, Vec<String>)>::new();
     let examined = each_history(cluster, brokers, |group, history| {
-        for (habit, culprit) in culprits(history) {
+        for (pattern, culprit) in culprits(history) {
             let (_, affected) = found
-                .entry(habit)
+                .entry(pattern)
                 .or_insert_with(|| (describe(cluster, group), Vec::new()));
             affected.push(format!("{culprit} in group {}", group.group_id));
         }
     });
     let failure = examined.await.err();
     let skipped = failure.map(|failure| Finding::skipped("rebalances", "Describe on the groups", &failure));
-    let findings = found.into_iter().map(|(habit, (command, affected))| {
-        let (problem, advice) = habit.explained();
+    let findings = found.into_iter().map(|(pattern, (command, affected))| {
+        let (problem, advice) = pattern.explained();
         Finding::warning(problem, advice, command).affecting(affected)
     });
     findings.chain(skipped).collect()
@@ -119,8 +119,8 @@ async fn each_history(
     Ok(())
 }
 
-fn culprits(history: &[GroupRebalance]) -> Vec<(Habit, String)> {
-    let mut clients = BTreeMap::<String, Conduct<'_>>::new();
+fn culprits(history: &[GroupRebalance]) -> Vec<(Pattern, String)> {
+    let mut clients = BTreeMap::<String, ClientHistory<'_>>::new();
     for rebalance in history {
         for cause in &rebalance.causes {
             let name = if cause.instance_id.is_empty() {
@@ -131,15 +131,15 @@ fn culprits(history: &[GroupRebalance]) -> Vec<(Habit, String)> {
             clients.entry(name).or_default().add(rebalance, cause);
         }
     }
-    let culprits = clients.iter().filter_map(|(name, conduct)| {
-        let (habit, times, limit) = conduct.habit()?;
+    let culprits = clients.iter().filter_map(|(name, client_history)| {
+        let (pattern, times, limit) = client_history.pattern()?;
         let limit = limit.filter(|(_, ms)| *ms > 0).map(|(key, ms)| format!(", {key}={ms}"));
-        Some((habit, format!("{name} ({times} times{})", limit.unwrap_or_default())))
+        Some((pattern, format!("{name} ({times} times{})", limit.unwrap_or_default())))
     });
     culprits.collect()
 }
 
-impl<'a> Conduct<'a> {
+impl<'a> ClientHistory<'a> {
     fn add(&mut self, rebalance: &GroupRebalance, cause: &'a RebalanceCause) {
         let is = |reason: Reason| cause.reason == reason.name();
         let ended_ms_ago = rebalance.age_ms.saturating_sub(rebalance.duration_ms);
@@ -171,28 +171,28 @@ impl<'a> Conduct<'a> {
     }
 
     /// The habit, how often it was seen, and the setting that the client has exceeded.
-    fn habit(&self) -> Option<(Habit, usize, Option<Setting>)> {
+    fn pattern(&self) -> Option<(Pattern, usize, Option<Setting>)> {
         let subscriptions = self.subscriptions.values().copied().max().unwrap_or(0);
         if self.slow_polls >= MIN_SLOW_POLLS {
             Some((
-                Habit::PollsLate,
+                Pattern::PollsLate,
                 self.slow_polls,
                 Some(("max.poll.interval.ms", self.poll_interval_ms)),
             ))
         } else if self.departures >= MIN_DEPARTURES && self.session_timeouts * 2 >= self.departures {
             Some((
                 if self.is_static {
-                    Habit::TimesOutAsStaticMember
+                    Pattern::TimesOutAsStaticMember
                 } else {
-                    Habit::TimesOut
+                    Pattern::TimesOut
                 },
                 self.departures,
                 Some(("session.timeout.ms", self.session_timeout_ms)),
             ))
         } else if self.departures >= MIN_DEPARTURES {
-            Some((Habit::Restarts, self.departures, None))
+            Some((Pattern::Restarts, self.departures, None))
         } else {
-            (subscriptions >= MIN_SUBSCRIPTIONS).then_some((Habit::Resubscribes, subscriptions, None))
+            (subscriptions >= MIN_SUBSCRIPTIONS).then_some((Pattern::Resubscribes, subscriptions, None))
         }
     }
 }
@@ -200,30 +200,30 @@ impl<'a> Conduct<'a> {
 /// The key and the value of a client's config.
 type Setting = (&'static str, i32);
 
-impl Habit {
+impl Pattern {
     /// The problem and the advice.
     fn explained(self) -> (&'static str, &'static str) {
         match self {
-            Habit::PollsLate => (
+            Pattern::PollsLate => (
                 "rebalances by slow members",
                 "They take too long between two polls. Raise their max.poll.interval.ms, or lower max.poll.records.",
             ),
-            Habit::TimesOut => (
+            Pattern::TimesOut => (
                 "rebalances by silent members",
                 "They crash, pause or lose their connection. Raise session.timeout.ms (with group.protocol=consumer, \
                  the group's consumer.session.timeout.ms), and set group.instance.id.",
             ),
-            Habit::TimesOutAsStaticMember => (
+            Pattern::TimesOutAsStaticMember => (
                 "rebalances by silent static members",
                 "If they keep running, they take too long between two polls: raise their max.poll.interval.ms, or lower \
                  max.poll.records. If they restart, raise their session timeout above the time that this takes.",
             ),
-            Habit::Restarts => (
+            Pattern::Restarts => (
                 "rebalances by restarting members",
                 "They leave and join again. Keep the consumer open, or set group.instance.id so that a restart needs \
                  no rebalance. If it keeps running, raise its max.poll.interval.ms.",
             ),
-            Habit::Resubscribes => (
+            Pattern::Resubscribes => (
                 "rebalances by changing subscriptions",
                 "They keep subscribing to other topics. Subscribe once, or use assign() for topics that come and go.",
             ),
@@ -280,24 +280,24 @@ mod tests {
             ("a deployment that kills", "+a +b +c ?a +d ?b +e ?c +f", 0, 3, None),
             ("and its rollback", "-a +d -b +e -c +f -d +g -e +h -f +i", 0, 3, None),
             ("one slow poll", "+a !a +b", 0, 1, None),
-            ("slow polls", "+a !a +b !b", 0, 0, Some(Habit::PollsLate)),
+            ("slow polls", "+a !a +b !b", 0, 0, Some(Pattern::PollsLate)),
             (
                 "slow polls without a reason",
                 "+a -a ^b -b ^c",
                 0,
                 1,
-                Some(Habit::PollsLate),
+                Some(Pattern::PollsLate),
             ),
             ("slow polls long ago", "+a !a +b !b", TIMEOUT_WINDOW_MS + 1, 1, None),
-            ("crashes", "+a ?a +b ?b +c ?c", 0, 0, Some(Habit::TimesOut)),
-            ("restarts", restarts, 0, 1, Some(Habit::Restarts)),
+            ("crashes", "+a ?a +b ?b +c ?c", 0, 0, Some(Pattern::TimesOut)),
+            ("restarts", restarts, 0, 1, Some(Pattern::Restarts)),
             ("restarts a while ago", restarts, WINDOW_MS + 1, 1, None),
             ("a job that runs alone", restarts, 0, 0, None),
             ("all members find a new topic", "~a ~b ~c ~d ~e", 0, 5, None),
-            ("subscriptions", "~a ~a ~a ~a ~a", 0, 1, Some(Habit::Resubscribes)),
+            ("subscriptions", "~a ~a ~a ~a ~a", 0, 1, Some(Pattern::Resubscribes)),
         ] {
             let found = culprits(&history(script, age_ms, members));
-            assert_eq!(found.first().map(|(habit, _)| *habit), expected, "{case}");
+            assert_eq!(found.first().map(|(pattern, _)| *pattern), expected, "{case}");
         }
     }
 }

@@ -220,7 +220,7 @@ impl SendState {
     }
 
     /// Partitions with waiting records that have not been added to the transaction yet.
-    pub fn not_enlisted(&self) -> Vec<(CompactString, i32)> {
+    pub fn not_in_transaction(&self) -> Vec<(CompactString, i32)> {
         let waiting = self.queues.iter();
         let waiting = waiting.filter(|queue| !queue.is_enlisted && queue.due(Duration::ZERO).is_some());
         waiting.map(|queue| (queue.topic.clone(), queue.partition)).collect()

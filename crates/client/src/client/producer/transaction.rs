@@ -59,7 +59,7 @@ pub async fn coordinator(client: &mut Client, id: &str) -> Result<NodeId, Client
 pub(super) async fn advance(shared: &Shared, client: &mut Client, id: &CompactString) {
     let (identity, is_ending, new) = {
         let state = shared.state.lock();
-        (state.identity, state.is_ending, state.not_enlisted())
+        (state.identity, state.is_ending, state.not_in_transaction())
     };
     let Some(identity) = identity else { return };
     let done = match is_ending {

@@ -33,7 +33,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// What the cluster metadata says about the folders that were found.
-pub trait Catalogue: Sync {
+pub trait ClusterTopics: Sync {
     /// The topic id, if the metadata assigns this partition to this broker. `found` is the id in the folder's
     /// `partition.metadata`, if that file is readable.
     fn topic_id(&self, topic: &str, partition: PartitionId, found: Option<Uuid>) -> Option<Uuid>;
@@ -309,7 +309,7 @@ impl Checkpoints {
 
 impl LogDirs {
     /// Opens all logs that are in the log dirs. Called once, when the topics are known.
-    pub fn load(&self, catalogue: &dyn Catalogue, threads_per_dir: usize, now: Timestamp) -> LoadReport {
+    pub fn load(&self, topics: &dyn ClusterTopics, threads_per_dir: usize, now: Timestamp) -> LoadReport {
         let mut report = LoadReport::default();
         let (mut found, mut of_dirs) = (Vec::new(), Vec::new());
         for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
@@ -326,7 +326,7 @@ impl LogDirs {
         }
         for folder in &mut found {
             folder.follow_manual_move(&of_dirs);
-            self.restore_mark(folder, catalogue);
+            self.restore_mark(folder, topics);
         }
         let logs = found.iter().filter(|folder| !folder.is_future);
         let folders: HashSet<TopicPartition> = logs.map(|folder| (folder.topic.clone(), folder.partition)).collect();
@@ -334,7 +334,7 @@ impl LogDirs {
         self.found.store(found.len(), Ordering::Relaxed);
         let open = |folders: &[FoundFolder]| {
             self.on_threads(threads_per_dir, folders, |folder| {
-                self.load_one(folder, catalogue, &shared, now);
+                self.load_one(folder, topics, &shared, now);
                 self.opened.fetch_add(1, Ordering::Relaxed);
             });
         };
@@ -352,7 +352,7 @@ impl LogDirs {
         let (closed, new) = current.split_at(current.partition_point(|folder| !is_new(folder)));
         open(closed);
         open(new);
-        replaced.retain(|old| self.check_replaced(old, &current, catalogue, &mut shared.lock()));
+        replaced.retain(|old| self.check_replaced(old, &current, topics, &mut shared.lock()));
         open(&replaced);
         open(&copies);
         let mut report = shared.into_inner();
@@ -361,7 +361,7 @@ impl LogDirs {
             self.fail(dir);
         }
         for (dir, checkpoints) in of_dirs.iter().filter(|(dir, _)| dir.is_online()) {
-            match self.lost_folders(dir, checkpoints, &folders, catalogue) {
+            match self.lost_folders(dir, checkpoints, &folders, topics) {
                 Ok(lost) => {
                     report.doubtful.extend(&lost);
                     report.lost.extend(lost);
@@ -379,16 +379,16 @@ impl LogDirs {
     /// Marks a folder as replaced if its only replica has moved to a log dir that is now offline. The move may have
     /// failed to write that mark. A folder that an administrator has rescued from the offline dir gets no mark, because
     /// the checkpoints of its new dir do not list it yet.
-    fn restore_mark(&self, folder: &mut FoundFolder, catalogue: &dyn Catalogue) {
+    fn restore_mark(&self, folder: &mut FoundFolder, topics: &dyn ClusterTopics) {
         let (topic, partition) = (&folder.topic, folder.partition);
         let is_unusable = |id: Uuid| !self.dirs.iter().any(|dir| dir.is_online() && dir.id() == Some(id));
         if self.has_offline_dir()
-            && !(folder.is_future || folder.was_replaced || catalogue.is_replicated(topic, partition))
+            && !(folder.is_future || folder.was_replaced || topics.is_replicated(topic, partition))
             && folder
                 .checkpoints
                 .recovery_points
                 .contains_key(&(topic.clone(), partition))
-            && catalogue.dir_on_record(topic, partition).is_some_and(is_unusable)
+            && topics.dir_on_record(topic, partition).is_some_and(is_unusable)
         {
             mark_as_replaced(&folder.dir.path().join(&folder.name));
             folder.was_replaced = true;
@@ -401,7 +401,7 @@ impl LogDirs {
         &self,
         old: &FoundFolder,
         current: &[FoundFolder],
-        catalogue: &dyn Catalogue,
+        topics: &dyn ClusterTopics,
         report: &mut LoadReport,
     ) -> bool {
         let is_broken = self.is_broken(&old.topic, old.partition);
@@ -409,10 +409,10 @@ impl LogDirs {
             |new: &FoundFolder| new.topic == old.topic && new.partition == old.partition && new.dir.is_online();
         let is_outdated = is_broken || !current.iter().any(is_new);
         let may_return = is_broken || self.has_offline_dir();
-        if is_outdated && may_return && !catalogue.is_replicated(&old.topic, old.partition) {
+        if is_outdated && may_return && !topics.is_replicated(&old.topic, old.partition) {
             return false;
         }
-        let id = catalogue.topic_id(&old.topic, old.partition, None);
+        let id = topics.topic_id(&old.topic, old.partition, None);
         let lost = id.filter(|_| is_outdated).map(|id| (id, old.partition));
         // `lost_folders` reads the list of losses, so the folder's own mark is not needed after that.
         let mark = old.dir.path().join(&old.name).join(folder::REPLACED);
@@ -435,7 +435,7 @@ impl LogDirs {
         dir: &Arc<Dir>,
         checkpoints: &Checkpoints,
         folders: &HashSet<TopicPartition>,
-        catalogue: &dyn Catalogue,
+        topics: &dyn ClusterTopics,
     ) -> io::Result<BTreeSet<PartitionKey>> {
         let mut lost = dir.extents.unclaimed();
         // After a kill, the checkpoints may still name a deleted topic. If a new topic of that name has no folder yet,
@@ -454,7 +454,7 @@ impl LogDirs {
             if self.hosted(topic, *partition).is_some() || self.table().broken.contains_key(key) {
                 continue;
             }
-            let Some(id) = catalogue.topic_id(topic, *partition, None) else {
+            let Some(id) = topics.topic_id(topic, *partition, None) else {
                 continue;
             };
             // A folder with another topic id was set aside. That is a loss if the roster has the current topic.
@@ -561,9 +561,9 @@ impl LogDirs {
     }
 
     /// Opens one folder, and enters the log or the failure in the table and in the report.
-    fn load_one(&self, found: &FoundFolder, catalogue: &dyn Catalogue, report: &Mutex<LoadReport>, now: Timestamp) {
+    fn load_one(&self, found: &FoundFolder, topics: &dyn ClusterTopics, report: &Mutex<LoadReport>, now: Timestamp) {
         let path = found.dir.path().join(&found.name);
-        let opened = self.open_one(found, &path, catalogue, now);
+        let opened = self.open_one(found, &path, topics, now);
         let mut report = report.lock();
         match opened {
             Ok(Opened::Log(log, opened)) => {
@@ -591,7 +591,7 @@ impl LogDirs {
                     report
                         .warnings
                         .extend(given_up.err().map(|rejection| rejection.message));
-                } else if let Some((winner, loser)) = self.adopt(hosted, catalogue, &mut report) {
+                } else if let Some((winner, loser)) = self.adopt(hosted, topics, &mut report) {
                     self.give_up(&loser, &winner, &mut report, now);
                 }
             }
@@ -604,7 +604,7 @@ impl LogDirs {
                         .push((found.dir.path().to_path_buf(), reason.clone()));
                 }
                 if !found.is_future {
-                    let topic_id = catalogue.topic_id(&found.topic, found.partition, None);
+                    let topic_id = topics.topic_id(&found.topic, found.partition, None);
                     let mut table = self.table_mut();
                     let broken = Broken {
                         dir: found.dir.clone(),
@@ -627,11 +627,11 @@ impl LogDirs {
     fn adopt(
         &self,
         hosted: HostedLog,
-        catalogue: &dyn Catalogue,
+        topics: &dyn ClusterTopics,
         report: &mut LoadReport,
     ) -> Option<(HostedLog, HostedLog)> {
         let other = self.table_mut().logs.insert(hosted.clone())?;
-        let on_record = catalogue.dir_on_record(hosted.log.topic(), hosted.log.partition());
+        let on_record = topics.dir_on_record(hosted.log.topic(), hosted.log.partition());
         let first = report.candidate(&other, &hosted.log, on_record);
         let second = report.candidate(&hosted, &other.log, on_record);
         let (winner, loser) = match survivor::choose(&first, &second) {
@@ -681,7 +681,7 @@ impl LogDirs {
         &self,
         found: &FoundFolder,
         path: &Path,
-        catalogue: &dyn Catalogue,
+        topics: &dyn ClusterTopics,
         now: Timestamp,
     ) -> io::Result<Opened> {
         let read = partition_metadata::read(&path.join(folder::METADATA))?;
@@ -689,11 +689,11 @@ impl LogDirs {
             partition_metadata::MetadataContent::TopicId(id) => Some(id),
             partition_metadata::MetadataContent::Missing | partition_metadata::MetadataContent::Noise => None,
         };
-        let known = catalogue.topic_id(&found.topic, found.partition, stored_id);
+        let known = topics.topic_id(&found.topic, found.partition, stored_id);
         let mut known = known.filter(|id| stored_id.is_none_or(|stored_id| stored_id == *id));
         let key = (found.topic.clone(), found.partition);
         // With other replicas, a log that has no topic id and a wrong size is copied again.
-        let is_alone = || !catalogue.is_replicated(&found.topic, found.partition);
+        let is_alone = || !topics.is_replicated(&found.topic, found.partition);
         if let Some(id) = known
             && stored_id.is_none()
             && (found.had_other_topic(&key, id) || (is_alone() && found.lacks_proof(&key, id)?))
@@ -709,7 +709,7 @@ impl LogDirs {
             name = self.unique_name(&found.topic, found.partition, COPY);
         }
         let place = self.place(&found.dir, name, (&found.topic, found.partition), topic_id);
-        let settings = catalogue.settings(&found.topic);
+        let settings = topics.settings(&found.topic);
         // An old copy is not continued, because nothing proves that it still matches its log. The log may have been
         // truncated or compacted, or the copy may have a gap. Without its log, it may hold the only remaining records.
         let original = self.hosted(&found.topic, found.partition);
@@ -727,7 +727,7 @@ impl LogDirs {
         }
         // A copy that may take the place of its log needs the same checks, because it may never have been flushed.
         let replicated = (!found.is_future || is_switched_on(Rule::DoubtOrphans))
-            && catalogue.is_replicated(&found.topic, found.partition);
+            && topics.is_replicated(&found.topic, found.partition);
         let replication = if replicated {
             Replication::Replicated
         } else {

@@ -194,7 +194,7 @@ impl Extents {
             first.cell(COMPLETE).store(1, Ordering::Relaxed);
         }
         for (_, row) in std::mem::take(&mut state.found) {
-            row.disown();
+            row.free_row();
             state.free.push(row);
         }
     }
@@ -284,7 +284,7 @@ impl Row {
     }
 
     /// Frees the row in the file.
-    fn disown(&self) {
+    fn free_row(&self) {
         self.write(PARTITION, 0);
     }
 
@@ -358,7 +358,7 @@ impl OwnExtent {
     /// Call this when the log is deleted. The row is reused once the last reference to the log is gone.
     pub fn retire(&self) {
         self.is_retired.store(true, Ordering::Release);
-        self.row.disown();
+        self.row.free_row();
     }
 }
 

@@ -4,7 +4,7 @@ use crate::log::dirs::Choice;
 use crate::log::integrity::roster::Roster;
 use crate::log::replica::half_done;
 use crate::log::tests::world::{NOW, TOPIC_ID, batch, marker, produced, transactional, unverified};
-use crate::log::{AppendOptions, Catalogue, Copied, Health, LoadReport, Log, LogDirs, LogSettings, Move};
+use crate::log::{AppendOptions, ClusterTopics, Copied, Health, LoadReport, Log, LogDirs, LogSettings, Move};
 use crate::storage::file_pool::FilePool;
 use crate::storage::meta_properties::MetaProperties;
 use crate::storage::segment::Segment;
@@ -29,7 +29,7 @@ const ONLY_REPLICA: OneTopic = OneTopic {
     dir_on_record: None,
 };
 
-impl Catalogue for OneTopic {
+impl ClusterTopics for OneTopic {
     fn topic_id(&self, topic: &str, _: PartitionId, found: Option<Uuid>) -> Option<Uuid> {
         (topic == "t" && found.is_none_or(|id| id == TOPIC_ID)).then_some(TOPIC_ID)
     }

@@ -4,7 +4,7 @@ use crate::replication::replica_manager::{ReplicaManager, SettingsOf};
 use ottla_config::BrokerConfig;
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::{Image, directory};
-use ottla_disk::log::{Catalogue, Health, LoadReport, LogSettings};
+use ottla_disk::log::{ClusterTopics, Health, LoadReport, LogSettings};
 use ottla_types::{ErrorCode, NodeId, PartitionId, PartitionKey, Timestamp, Uuid};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ struct KnownTopics<'a> {
     settings: SettingsOf<'a>,
 }
 
-impl Catalogue for KnownTopics<'_> {
+impl ClusterTopics for KnownTopics<'_> {
     /// A folder with another topic id belongs to a deleted topic of the same name, so it does not count.
     fn topic_id(&self, topic: &str, partition: PartitionId, found: Option<Uuid>) -> Option<Uuid> {
         let known = self.image.topic(topic)?;
