@@ -1,7 +1,7 @@
 //! `ottla cluster`: runs controllers and brokers on this machine, and carries out the commands on its standard input.
 //!
-//! Each node is a process that runs this same program, so `kill` causes a real crash. With test controls or chaos the nodes
-//! are threads instead, because they share the rules. `ottla_embedded` runs them in both cases.
+//! Each node is a process that runs this same program, so `kill` causes a real crash. With test controls or chaos the
+//! nodes are threads instead, because they share the rules. `ottla_embedded` runs them in both cases.
 
 mod commands;
 

@@ -1,5 +1,5 @@
 //! Checks the Markdown documents: links, paths, sizes and line widths. `compat/tests/test_documents.py` runs their
-//! commands.
+//! commands. Also checks the width of Rust comments, which rustfmt does not wrap.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -23,6 +23,21 @@ fn the_front_documents_stay_short() {
 fn prose_is_wrapped() {
     // A row of a table cannot be wrapped.
     check_lines(|_, line| line.trim_start().starts_with('|') || line.chars().count() <= MAX_COLUMNS);
+}
+
+#[test]
+fn comments_are_wrapped() {
+    let mut wrong = Vec::new();
+    for source in files(top(), ".rs") {
+        for (number, line) in (1..).zip(read(&source).lines()) {
+            let comment = line.trim_start().strip_prefix("//");
+            let is_prose = comment.is_some_and(|text| !text.trim_start_matches(['/', '!', ' ']).starts_with('|'));
+            if is_prose && line.chars().count() > MAX_COLUMNS {
+                wrong.push(format!("{}:{number}: {line}", source.display()));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
 }
 
 #[test]
@@ -58,7 +73,7 @@ fn quoted_source_paths_exist() {
 
 /// Fails with a list of the lines of prose that break the rule.
 fn check_lines(rule: impl Fn(&Path, &str) -> bool) {
-    let documents = documents(top());
+    let documents = files(top(), ".md");
     assert!(documents.contains(&top().join("docs/README.md")));
     let mut wrong = Vec::new();
     for document in documents {
@@ -99,15 +114,15 @@ fn prose(text: &str) -> impl Iterator<Item = (usize, &str)> {
     })
 }
 
-fn documents(directory: &Path) -> Vec<PathBuf> {
+fn files(directory: &Path, suffix: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(directory).unwrap().map(Result::unwrap) {
         let name = entry.file_name().to_string_lossy().into_owned();
         let is_generated = name.starts_with('.') || ["target", "node_modules", "vendor"].contains(&name.as_str());
-        if name.ends_with(".md") {
+        if name.ends_with(suffix) {
             found.push(entry.path());
         } else if entry.file_type().unwrap().is_dir() && !is_generated {
-            found.extend(documents(&entry.path()));
+            found.extend(files(&entry.path(), suffix));
         }
     }
     found

@@ -80,7 +80,8 @@ fn resets_and_dropped_clusters_leak_nothing() {
     assert_eq!(PANICS.load(Relaxed), 0);
 }
 
-/// A leak shows in each of the four periods after the first. Tables that grow with the highest number of threads so far do not.
+/// A leak shows in each of the four periods after the first. Tables that grow with the highest number of threads so far
+/// do not.
 fn check_growth(period: impl Fn()) {
     let usage = [(); 5].map(|()| {
         period();

@@ -1,5 +1,5 @@
-//! A process dies or a disk stalls, and the rest of the cluster goes on. Sessions and lag times are ten minutes here, so
-//! a test fails if the cluster waits for one of them.
+//! A process dies or a disk stalls, and the rest of the cluster goes on. Sessions and lag times are ten minutes here,
+//! so a test fails if the cluster waits for one of them.
 
 use crate::faults::Faults;
 use crate::silence::Wire;

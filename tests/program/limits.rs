@@ -303,7 +303,8 @@ fn a_response_to_many_invalid_batches_stays_small() {
     broker.stop();
 }
 
-/// Large requests have two threads. Each append wakes the waiting fetches, which take longer to read than the next append to come.
+/// Large requests have two threads. Each append wakes the waiting fetches, which take longer to read than the next
+/// append to come.
 #[test]
 fn large_fetches_that_wait_leave_time_for_other_large_requests() {
     let folder = TestFolder::make();

@@ -102,7 +102,8 @@ fn a_consumer_with_many_partitions_is_charged_only_for_those_in_its_responses() 
     };
     request.topics[0].partitions = (0..100).map(wanted).collect();
     (request.max_wait_ms, request.session_epoch) = (0, 0);
-    // The entries of all partitions exceed what this quota allows at once. The first response must be sent nevertheless.
+    // The entries of all partitions exceed what this quota allows at once. The first response must be sent
+    // nevertheless.
     limit(&broker, "consumer_byte_rate", 1_000.0);
     let full: FetchResponse = client.call(11, &request).unwrap();
     assert_eq!((full.throttle_time_ms, full.responses.len()), (0, 1));

@@ -59,7 +59,8 @@ fn a_negative_size_limit_of_a_fetch_counts_as_zero() {
     }
 }
 
-/// Kafka describes the group each time. A small request could then make the broker copy a large group thousands of times.
+/// Kafka describes the group each time. A small request could then make the broker copy a large group thousands of
+/// times.
 #[test]
 fn a_group_that_is_named_twice_is_described_once() {
     let folder = TestFolder::make();

@@ -278,7 +278,8 @@ fn a_waiting_consumer_gets_the_records_of_one_whose_connection_ends() {
     assert_eq!((partition.start_offset, partition.lag), (1, 3));
 }
 
-/// Lets a member join the group, and waits until it is assigned a partition. The client must be connected to the coordinator.
+/// Lets a member join the group, and waits until it is assigned a partition. The client must be connected to the
+/// coordinator.
 fn join(client: &mut Client) -> Vec<i32> {
     let mut request = ShareGroupHeartbeatRequest {
         group_id: "g".into(),

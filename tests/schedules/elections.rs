@@ -1,6 +1,7 @@
 //! Races leader changes, fetches and the high watermark. Two replicas copy from each other while the controller
 //! switches the leader, and each replica learns of that at a different time. Records acknowledged with `acks=all` must
-//! survive, and both replicas must be identical in the end. A second model moves a partition with one replica to another broker.
+//! survive, and both replicas must be identical in the end. A second model moves a partition with one replica to
+//! another broker.
 
 use crate::scene::{NOW, Scene, alone, follower_reads, led_by, take_step};
 use bytes::Bytes;
@@ -82,7 +83,8 @@ pub fn run(scene: &Scene) {
     check(&replicas, &acknowledged.lock().expect("nobody panics with it"));
 }
 
-/// Reassigns an only replica that flushes each batch. The new replica takes over as soon as it has the committed records.
+/// Reassigns an only replica that flushes each batch. The new replica takes over as soon as it has the committed
+/// records.
 pub fn reassign(scene: &Scene) {
     let settings = LogSettings {
         flush_messages: 1,

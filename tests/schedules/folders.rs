@@ -49,7 +49,8 @@ fn skip_turns(max: u32) {
     }
 }
 
-/// A topic is deleted and created again while its log is flushed and compacted. No file of that work may end up in the new folder.
+/// A topic is deleted and created again while its log is flushed and compacted. No file of that work may end up in the
+/// new folder.
 pub fn create_again(scene: &Scene) {
     let (dirs, old) = log_dirs(scene);
     let dirty = dirs.grab_dirtiest(&dirs.cleanable(NOW), NOW).expect("a dirty log");
@@ -80,7 +81,8 @@ pub fn fail_a_target(scene: &Scene) {
     assert!(!dirs.is_moving(), "the log moves to a log dir that is offline");
 }
 
-/// Two logs cannot be created because their names are taken, while the periodic probe runs. The log dir must stay online.
+/// Two logs cannot be created because their names are taken, while the periodic probe runs. The log dir must stay
+/// online.
 pub fn probe_at_once(scene: &Scene) {
     let path = scene.folder.join("one");
     let dirs = LogDirs::lock(std::slice::from_ref(&path), FilePool::new(100), Box::new(|| [1; 16]));

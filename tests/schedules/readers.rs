@@ -118,7 +118,8 @@ pub fn run(scene: &Scene) {
     reader.join().expect("the reader ends");
 }
 
-/// A reader that keeps up gets its position in the file from the log's tail. That segment is closed and compacted meanwhile.
+/// A reader that keeps up gets its position in the file from the log's tail. That segment is closed and compacted
+/// meanwhile.
 pub fn at_the_tail(scene: &Scene) {
     let (dirs, partition) = follower(scene);
     for number in 0..2 {
@@ -143,7 +144,8 @@ pub fn at_the_tail(scene: &Scene) {
     }
 }
 
-/// Retention deletes the segment that is being read. The reader must get an error, and not the records of the next segment.
+/// Retention deletes the segment that is being read. The reader must get an error, and not the records of the next
+/// segment.
 pub fn at_the_start(scene: &Scene) {
     let (_dirs, partition) = follower(scene);
     for number in 0..2 {
@@ -164,7 +166,8 @@ pub fn at_the_start(scene: &Scene) {
     }
 }
 
-/// A leader steps aside, and cuts off an ABORT marker in order to copy it again. Its readers must not take that transaction for committed.
+/// A leader steps aside, and cuts off an ABORT marker in order to copy it again. Its readers must not take that
+/// transaction for committed.
 pub fn at_a_deposed_leader(scene: &Scene) {
     let (_dirs, partition) = follower(scene);
     append_to_active(&partition, 1, 0, STEP);

@@ -42,7 +42,8 @@ pub fn run(scene: &Scene) {
     assert!(flushed <= DIVERGES, "records up to {flushed} count as flushed");
 }
 
-/// An administrator has purged a topic, and lifts the limit while retention runs. The records that are written after that must stay.
+/// An administrator has purged a topic, and lifts the limit while retention runs. The records that are written after
+/// that must stay.
 pub fn end_a_purge(scene: &Scene) {
     let purging = LogSettings {
         retention_bytes: 0,

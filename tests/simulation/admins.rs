@@ -72,7 +72,8 @@ impl Admin {
         // Often close to the end, where a replica that is away may have other records.
         let reach = if random::once_in(2) { last } else { last.min(10) };
         let offset = last + 1 - random::below(reach as u64 + 2) as i64;
-        // With too few in-sync replicas, one that was away may be elected before it has heard of the deletion, as in Kafka.
+        // With too few in-sync replicas, one that was away may be elected before it has heard of the deletion, as in
+        // Kafka.
         if self.try_to_delete(partition, offset).await && self.has_enough_in_sync(partition).await {
             self.history.deleted_below(partition, offset);
         }
@@ -198,7 +199,8 @@ impl Admin {
     pub async fn move_all_to(&mut self, replicas: &[i32]) {
         loop {
             if let Some(mut partitions) = self.partitions().await {
-                // Replicas are listed while they are still being added. As in Kafka, a move that replaces such a one may never end.
+                // Replicas are listed while they are still being added. As in Kafka, a move that replaces such a one
+                // may never end.
                 let is_in_sync = partitions
                     .iter()
                     .all(|(_, partition)| partition.isr_nodes.len() == replicas.len());

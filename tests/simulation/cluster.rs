@@ -332,7 +332,8 @@ impl Cluster {
             // On a single node, unflushed records have no other copy.
             for partition in all_partitions() {
                 let folders = log_dirs::folders_of(node, &partition.to_string());
-                // A folder counts only once its name is flushed. For the copy of a log that moves, that is its final name.
+                // A folder counts only once its name is flushed. For the copy of a log that moves, that is its final
+                // name.
                 let counts = |folder: &&PathBuf| disk::has_flushed_name(folder);
                 let ends = folders.iter().filter(counts).map(|folder| flushed_end(folder));
                 let end = ends.max().unwrap_or(0);
@@ -347,7 +348,8 @@ impl Cluster {
             }
         }
         disk::lose_power(node, &self.folder(node)).expect("the folder of a dead node");
-        // A follower does not flush its log start offset at once, as in Kafka. While others are away, it may come to lead.
+        // A follower does not flush its log start offset at once, as in Kafka. While others are away, it may come to
+        // lead.
         let is_away = |other: &HostId| *other != node && !self.is_running(*other);
         if brokers().iter().any(is_away) {
             for partition in NUMBERS.all_partitions() {

@@ -276,8 +276,8 @@ pub async fn keep_deciding(history: Arc<History>, stop: watch::Receiver<bool>) {
     }
 }
 
-/// Asks a voter for the vote that it has just given to another candidate, in the name of a third controller. The wiretap
-/// checks the response.
+/// Asks a voter for the vote that it has just given to another candidate, in the name of a third controller. The
+/// wiretap checks the response.
 pub async fn ask_as_rival(voter: HostId, mut candidacy: Candidacy) {
     let is_third = |node: &&HostId| **node != voter && i32::from(**node) != candidacy.replica_id;
     let Some(rival) = all().iter().find(is_third) else {

@@ -68,8 +68,8 @@ pub enum Damage {
     NoTopicIds,
     /// Removes or empties some of the checkpoint files and hidden files of the log dir, or restores them from a copy.
     WrongCheckpoints,
-    /// Removes the folders of some partitions, and leaves a log start offset for them in the checkpoint file, like that of
-    /// an earlier topic with the same name.
+    /// Removes the folders of some partitions, and leaves a log start offset for them in the checkpoint file, like that
+    /// of an earlier topic with the same name.
     ForeignLogStarts,
 }
 
@@ -328,8 +328,8 @@ pub fn lose_unflushed_changes(folder: &Path) -> io::Result<()> {
     flushed.try_for_each(|(name, content)| fs::write(folder.join(name), content))
 }
 
-/// Gives the file with the log start offset its flushed content, and empties the leader epochs. That happens if they were
-/// just replaced when the power failed.
+/// Gives the file with the log start offset its flushed content, and empties the leader epochs. That happens if they
+/// were just replaced when the power failed.
 pub fn lose_start_of_log(folder: &Path) -> io::Result<()> {
     let start = disk::flushed_files(folder)?.remove(OsStr::new(".ottla_start.deleted"));
     fs::write(folder.join(".ottla_start.deleted"), start.unwrap_or_default())?;

@@ -161,8 +161,8 @@ pub struct Faults {
     /// The only broker whose power or disks may fail. Records are acknowledged once two brokers have them in the page
     /// cache, so they would be lost if both lost power.
     pub weak: HostId,
-    /// Whether no broker may lose its unflushed records. A change of `min.insync.replicas` clears the eligible replicas,
-    /// so that nothing waits for an absent one that has them (row C1).
+    /// Whether no broker may lose its unflushed records. A change of `min.insync.replicas` clears the eligible
+    /// replicas, so that nothing waits for an absent one that has them (row C1).
     pub keeps_records: bool,
     /// Whether the faults may begin with a restart of the leader that a pipelining producer writes to.
     pub may_restart_leader_alone: bool,
@@ -216,7 +216,8 @@ impl Faults {
         }
     }
 
-    /// A leader stays alone in the ISR if a batch is damaged that no other replica has. An administrator has to stop it for a while.
+    /// A leader stays alone in the ISR if a batch is damaged that no other replica has. An administrator has to stop it
+    /// for a while.
     async fn replace_lone_leader(&self) {
         let others = || timeout(Duration::from_secs(15), others_in_sync(self.weak, self.history.clone()));
         if others().await.is_err() {

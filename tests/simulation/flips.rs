@@ -16,7 +16,8 @@ use std::time::Duration;
 use std::{fs, io};
 use tokio::time::{Instant, sleep};
 
-/// The lowest bytes of the base offset, the length and the leader epoch. A flip there leaves a plausible value, and no checksum covers it.
+/// The lowest bytes of the base offset, the length and the leader epoch. A flip there leaves a plausible value, and no
+/// checksum covers it.
 const UNCHECKED: [usize; 3] = [7, 11, 15];
 
 pub async fn keep_flipping(node: HostId, time: Duration, history: &History) -> io::Result<()> {

@@ -36,8 +36,8 @@ struct State {
     expects_wrong_checksums: bool,
     /// The broker in whose files any bit may flip.
     flips_in: Option<HostId>,
-    /// The partition, the checksum and the wrong base offset of each batch whose base offset was changed. The markers of a transaction
-    /// have the same checksum in all partitions.
+    /// The partition, the checksum and the wrong base offset of each batch whose base offset was changed. The markers
+    /// of a transaction have the same checksum in all partitions.
     flipped_offsets: BTreeSet<(String, u32, i64)>,
     wrong: Vec<String>,
     /// Faults of this run, printed if it fails.
@@ -140,12 +140,14 @@ impl History {
         *deleted = (*deleted).max(offset);
     }
 
-    /// Whether a deletion of this record was requested. If that was not acknowledged, the record may be gone for a while only.
+    /// Whether a deletion of this record was requested. If that was not acknowledged, the record may be gone for a
+    /// while only.
     pub fn may_be_deleted(&self, partition: Partition, offset: i64) -> bool {
         self.lock().deleted.get(&partition).is_some_and(|below| offset < *below)
     }
 
-    /// Called when the deletion is acknowledged. These records must not return, and their offsets must not be used again.
+    /// Called when the deletion is acknowledged. These records must not return, and their offsets must not be used
+    /// again.
     pub fn deleted_below(&self, partition: Partition, offset: i64) {
         let mut state = self.lock();
         let deleted = state.certainly_deleted.entry(partition).or_insert(0);
@@ -172,7 +174,8 @@ impl History {
         self.lock().may_begin_later.insert(partition);
     }
 
-    /// Call this after damage that no start notices. A broker finds it only when a reader asks for the same batch again.
+    /// Call this after damage that no start notices. A broker finds it only when a reader asks for the same batch
+    /// again.
     pub fn expect_wrong_checksums(&self) {
         self.lock().expects_wrong_checksums = true;
     }
@@ -186,8 +189,9 @@ impl History {
         self.lock().flips_in
     }
 
-    /// No checksum covers the base offset, and brokers send files without reading them. So a real consumer can get such a batch at the wrong
-    /// offset. The simulated ones fetch it again, and so they hang if the damage spreads or is never repaired.
+    /// No checksum covers the base offset, and brokers send files without reading them. So a real consumer can get such
+    /// a batch at the wrong offset. The simulated ones fetch it again, and so they hang if the damage spreads or is
+    /// never repaired.
     pub fn note_flipped_offset(&self, partition: &str, checksum: u32, wrong: i64) {
         self.lock().flipped_offsets.insert((partition.into(), checksum, wrong));
     }

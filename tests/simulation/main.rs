@@ -1,5 +1,5 @@
-//! Simulates whole clusters from a seed: up to five controllers, three brokers and their clients run on one thread, while hosts
-//! crash, lose power, pause and lose their connections.
+//! Simulates whole clusters from a seed: up to five controllers, three brokers and their clients run on one thread,
+//! while hosts crash, lose power, pause and lose their connections.
 //!
 //!     cargo simulation                            # the default number of seeds
 //!     cargo simulation --seed 7                   # one seed, with all its events

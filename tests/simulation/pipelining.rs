@@ -1,6 +1,6 @@
 //! An idempotent producer that behaves like Java's: it has up to five requests in flight, and if the oldest batch is
-//! refused as out of order, it sends all of them again in a new epoch. So a leader that has forgotten one of them causes
-//! duplicates.
+//! refused as out of order, it sends all of them again in a new epoch. So a leader that has forgotten one of them
+//! causes duplicates.
 
 use crate::client::Client;
 use crate::history::History;

@@ -151,8 +151,8 @@ impl QuorumChecks {
         is_new && controllers::all().contains(&follower) && Flushed::of(follower).end < offset
     }
 
-    /// A premature fetch does no harm only if it was waiting to be sent while the log was truncated. Then the leader does
-    /// not accept it.
+    /// A premature fetch does no harm only if it was waiting to be sent while the log was truncated. Then the leader
+    /// does not accept it.
     pub fn answers_premature(&self, follower: HostId, data: &PartitionData) {
         if data.diverging_epoch.end_offset < 0 && data.snapshot_id.end_offset < 0 {
             self.history.wrong(format_args!(

@@ -1,6 +1,6 @@
-//! Follows what a single node says in its log about transactions whose marker was lost. It remembers the markers that the node
-//! writes again, so that they can be compared with the real outcomes. Transactions that the node leaves open are aborted, as
-//! an administrator would do.
+//! Follows what a single node says in its log about transactions whose marker was lost. It remembers the markers that
+//! the node writes again, so that they can be compared with the real outcomes. Transactions that the node leaves open
+//! are aborted, as an administrator would do.
 
 use crate::admins::Admin;
 use crate::cluster::is_alone;

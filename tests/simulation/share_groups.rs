@@ -1,7 +1,7 @@
 //! The consumers of a share group, and the check of what was delivered to them.
 //!
-//! A former leader may deliver a record again until it learns that it was replaced, but it cannot confirm acknowledgements
-//! any more. So most rules are about deliveries whose acknowledgement was confirmed.
+//! A former leader may deliver a record again until it learns that it was replaced, but it cannot confirm
+//! acknowledgements any more. So most rules are about deliveries whose acknowledgement was confirmed.
 
 use crate::client::{Client, GROUP};
 use crate::cluster::losses;
@@ -25,7 +25,8 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 const NAME: &str = "queue";
-/// The group reads the first partition of these topics: one with DeleteRecords, a compacted one, and one with transactions.
+/// The group reads the first partition of these topics: one with DeleteRecords, a compacted one, and one with
+/// transactions.
 pub static TOPICS: [&Topic; 3] = [&NUMBERS, &LATEST, &PARTS];
 const DELIVERY_LIMIT: i16 = 10;
 const LOCK_DURATION: Duration = Duration::from_secs(2);
@@ -247,7 +248,8 @@ impl Deliveries {
     /// `sent` is the time of the request that has acquired the record.
     fn deliver(&mut self, count: i16, broker: i32, sent: Instant) -> Option<String> {
         self.highest_count = self.highest_count.max(count);
-        // A response that waits for its acknowledgements to be stored can outlast its locks, and arrive after the next delivery.
+        // A response that waits for its acknowledgements to be stored can outlast its locks, and arrive after the next
+        // delivery.
         if !self
             .latest
             .is_some_and(|(arrived, later)| arrived > sent && later > count)

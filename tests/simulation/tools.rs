@@ -1,4 +1,5 @@
-//! The producer and the consumer of the command-line tools. They must get through all faults without losing or skipping a record.
+//! The producer and the consumer of the command-line tools. They must get through all faults without losing or skipping
+//! a record.
 
 use crate::cluster::{PORT, brokers};
 use crate::history::History;

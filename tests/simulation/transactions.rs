@@ -123,8 +123,8 @@ impl Transactional {
         (self.name, written)
     }
 
-    /// Starts a new producer, and adds its transactions to `written` as long as `goes_on` holds for their number. If this is
-    /// cancelled, `written` includes the unfinished transaction.
+    /// Starts a new producer, and adds its transactions to `written` as long as `goes_on` holds for their number. If
+    /// this is cancelled, `written` includes the unfinished transaction.
     pub async fn write(&self, epochs: Epochs, written: &mut Vec<Written>, goes_on: impl Fn(usize) -> bool) {
         let mut producer = self.producer(epochs);
         let mut number = written.iter().map(|one| one.records.len() as u64).sum();
@@ -216,7 +216,8 @@ impl Transactional {
         self.end(&mut producer, true).await.is_ok()
     }
 
-    /// Aborts the record "aborted", and commits "committed" in the same epoch. `before_commit` runs while the second transaction is open.
+    /// Aborts the record "aborted", and commits "committed" in the same epoch. `before_commit` runs while the second
+    /// transaction is open.
     pub async fn share_an_epoch(
         &self,
         partition: Partition,
@@ -476,14 +477,15 @@ impl Transactional {
 }
 
 impl Written {
-    /// Whether this transaction of the producer `name` has a record with this value. Its committed offset counts as `name@offset`.
+    /// Whether this transaction of the producer `name` has a record with this value. Its committed offset counts as
+    /// `name@offset`.
     pub fn has(&self, name: &str, record: &str) -> bool {
         self.records.iter().any(|(_, value)| value == record)
             || self.offset.is_some_and(|offset| record == format!("{name}@{offset}"))
     }
 
-    /// Checks that the transaction is visible completely or not at all, as its outcome demands. `all` has the records of each
-    /// partition. Returns whether it is visible.
+    /// Checks that the transaction is visible completely or not at all, as its outcome demands. `all` has the records
+    /// of each partition. Returns whether it is visible.
     pub fn judge(&self, all: &BTreeMap<Partition, Vec<String>>, history: &History) -> bool {
         let is_there =
             |(partition, value): &&(Partition, String)| all.get(partition).is_some_and(|held| held.contains(value));
@@ -510,7 +512,8 @@ impl Written {
     }
 }
 
-/// Checks the transactions of one transactional id, and the offset that they have committed. `all` has the records of each partition.
+/// Checks the transactions of one transactional id, and the offset that they have committed. `all` has the records of
+/// each partition.
 pub async fn judge(name: &str, written: &[Written], all: &BTreeMap<Partition, Vec<String>>, history: &History) {
     let mut expected = -1;
     let mut commits = 0;

@@ -221,8 +221,8 @@ impl Writer {
     }
 }
 
-/// Sends requests with a record for each partition of a topic to any broker, until it is told to stop. That broker refuses some
-/// of them, and waits for followers with the others. No record is sent twice.
+/// Sends requests with a record for each partition of a topic to any broker, until it is told to stop. That broker
+/// refuses some of them, and waits for followers with the others. No record is sent twice.
 pub async fn write_to_all(topic: &'static Topic, history: Arc<History>, stop: watch::Receiver<bool>) {
     let mut client = Client::new("spread", topic.name);
     while !*stop.borrow() {

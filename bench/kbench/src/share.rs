@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 /// A partition, and the first and last offsets of the records that were acquired in it.
 type Acquired = (i32, Vec<(i64, i64)>);
 
-/// Reads `msgs` records of `size` bytes, or for `secs` seconds, with `consumers` consumers that take `records` at a time.
+/// Reads `msgs` records of `size` bytes, or for `secs` seconds, with `consumers` consumers that take `records` at a
+/// time.
 pub fn share(a: &Args) {
     let (topic_id, partitions) = join(a);
     let done = AtomicI64::new(0);
@@ -85,7 +86,8 @@ impl Consumer for ShareConsumer<'_> {
     }
 }
 
-/// Lets a group with the name of the topic begin at its first record. Returns the topic id and the number of partitions.
+/// Lets a group with the name of the topic begin at its first record. Returns the topic id and the number of
+/// partitions.
 fn join(a: &Args) -> (Vec<u8>, i32) {
     let mut connection = Connection::open(a);
     let group = a.topic();

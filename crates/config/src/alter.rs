@@ -358,7 +358,8 @@ impl Rules<'_> {
                     )
                 }
             }
-            // Brokers would ignore the following values and use the default, which may be a shorter retention. Kafka accepts them.
+            // Brokers would ignore the following values and use the default, which may be a shorter retention. Kafka
+            // accepts them.
             "log.retention.ms" if new.is_some_and(|text| value::trim(text).parse() == Ok(0)) => {
                 refuse("log.retention.ms must be unlimited (-1) or, greater than or equal to 1")
             }

@@ -23,8 +23,8 @@ pub enum Support {
     Honoured,
     /// The key has no effect, for this reason. That is not allowed if ignoring it could lift a limit or a protection.
     NoMeaning(&'static str),
-    /// A node does not start if the key is set, for this reason. Exempt are its default and the listed values, which ask
-    /// for what Ottla does anyway.
+    /// A node does not start if the key is set, for this reason. Exempt are its default and the listed values, which
+    /// ask for what Ottla does anyway.
     Refused(&'static str, &'static [&'static str]),
 }
 
@@ -141,8 +141,8 @@ impl Key {
     }
 }
 
-/// Declares a table of keys. Each row has a name, type, default, check, importance, origin and documentation. A key that
-/// is not honoured also has its `Support`.
+/// Declares a table of keys. Each row has a name, type, default, check, importance, origin and documentation. A key
+/// that is not honoured also has its `Support`.
 macro_rules! keys {
     ($table:ident: $($name:literal $kind:ident = $default:tt, $check:expr, $importance:ident, $origin:expr,
         $documentation:literal $(, $support:expr)?;)*) => {

@@ -94,8 +94,9 @@ pub struct TopicConfig {
 }
 
 impl TopicConfig {
-    /// Combines a topic's own values with the broker's defaults. A value that cannot be parsed can only come from another
-    /// implementation. It counts as not set, except that a retention counts as unlimited: the default might delete records too early.
+    /// Combines a topic's own values with the broker's defaults. A value that cannot be parsed can only come from
+    /// another implementation. It counts as not set, except that a retention counts as unlimited: the default might
+    /// delete records too early.
     pub fn new(broker: &BrokerConfig, own: &Properties) -> TopicConfig {
         let mut values = broker.topic_values.clone();
         for (name, text) in own {

@@ -96,7 +96,8 @@ pub trait Written: Sized {
 }
 
 /// Generates the enum `Record` and its codec. Each line of its argument has a variant, the types of its key and value,
-/// and a function that chooses the version in which a value is written. After `|` comes an older type of key with the same fields, which is only read.
+/// and a function that chooses the version in which a value is written. After `|` comes an older type of key with the
+/// same fields, which is only read.
 #[macro_export]
 macro_rules! machine_records {
     ($($name:ident($key:ident $(| $older:ident)?, $value:ident) $version:expr;)*) => {

@@ -121,14 +121,15 @@ impl Builder {
         self
     }
 
-    /// Runs just this node, which may belong to a cluster elsewhere. Its configuration replaces the options for brokers,
-    /// controllers, port, directory and settings.
+    /// Runs just this node, which may belong to a cluster elsewhere. Its configuration replaces the options for
+    /// brokers, controllers, port, directory and settings.
     pub fn node(mut self, node: NodeOptions) -> Builder {
         self.node = Some(node);
         self
     }
 
-    /// The log whose levels clients can change. The nodes write to the `tracing` subscriber of the process, if it has one.
+    /// The log whose levels clients can change. The nodes write to the `tracing` subscriber of the process, if it has
+    /// one.
     pub fn logging(mut self, logging: Arc<Logging>) -> Builder {
         self.logging = Some(logging);
         self

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 /// One or more brokers that run in this process. Dropping it stops them, and returns when their threads have ended.
 ///
-/// The methods block, and work with or without an async runtime. The nodes print nothing, handle no signals, and never end
-/// the process.
+/// The methods block, and work with or without an async runtime. The nodes print nothing, handle no signals, and never
+/// end the process.
 ///
 /// ```
 /// use ottla_embedded::Cluster;
@@ -109,7 +109,8 @@ impl Cluster {
         self.run(move |supervisor| async move { supervisor.nodes.advance_clock(by_ms, false).await })
     }
 
-    /// Makes any call of the control API, and returns the JSON of its answer. The usual calls have methods of their own.
+    /// Makes any call of the control API, and returns the JSON of its answer. The usual calls have methods of their
+    /// own.
     pub fn control(&self, method: &str, path: &str, json: &str) -> Result<String, Error> {
         let [method, path, json] = [method, path, json].map(str::to_owned);
         self.run(|supervisor| async move { supervisor.control(&method, &path, &json).await })

@@ -9,8 +9,8 @@
 //! Begin with [`Cluster`] and its [`Builder`]. [`Supervisor`] is the same for a caller with a runtime of its own, such
 //! as the program `ottla`. The crate `ottla` exports all of this, too.
 //!
-//! Inside, `nodes` starts and stops the nodes, `faults` changes the requests of clients, and `controls` is the HTTP API.
-//! `typed_controls` has its calls as methods.
+//! Inside, `nodes` starts and stops the nodes, `faults` changes the requests of clients, and `controls` is the HTTP
+//! API. `typed_controls` has its calls as methods.
 #![cfg(not(schedules))]
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![warn(clippy::unwrap_used, missing_docs)]

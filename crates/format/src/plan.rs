@@ -33,8 +33,8 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// A plan for the log dirs in the configuration, with the feature levels that follow from `feature_options`. It has no
-    /// voters and no credentials yet.
+    /// A plan for the log dirs in the configuration, with the feature levels that follow from `feature_options`. It has
+    /// no voters and no credentials yet.
     pub fn new(
         config: &BrokerConfig,
         cluster_id: String,

@@ -2,8 +2,8 @@
 //! accepts an additional empty one. With a configuration file, the command line has refused the former unless it has
 //! `--format`.
 //!
-//! An empty log dir may also be a disk that is not mounted. So it is refused if it was in use at the last start, if Kafka has
-//! used the others until now, or if it should hold the metadata log while other log dirs are formatted.
+//! An empty log dir may also be a disk that is not mounted. So it is refused if it was in use at the last start, if
+//! Kafka has used the others until now, or if it should hold the metadata log while other log dirs are formatted.
 
 use crate::error::FormatError;
 use crate::folders::FolderContents;
@@ -69,7 +69,8 @@ fn is_alone(config: &BrokerConfig) -> bool {
     config.roles.broker && config.roles.controller && !has_other_controllers && !config.auto_format
 }
 
-/// Fails if Kafka has used a log dir without a metadata log. Once its `meta.properties` is written again, Kafka with ZooKeeper refuses it.
+/// Fails if Kafka has used a log dir without a metadata log. Once its `meta.properties` is written again, Kafka with
+/// ZooKeeper refuses it.
 fn check_not_from_zookeeper(config: &BrokerConfig, found: &FolderContents) -> Result<(), FormatError> {
     let has_metadata_log = Path::new(config.metadata_log_dir())
         .join(folders::METADATA_LOG)
@@ -162,8 +163,8 @@ fn joins(config: &BrokerConfig) -> bool {
     })
 }
 
-/// Whether the host has an address to which no socket can be bound here. A name that cannot be resolved counts as this machine's only
-/// if a listener has it.
+/// Whether the host has an address to which no socket can be bound here. A name that cannot be resolved counts as this
+/// machine's only if a listener has it.
 fn is_other_machine(config: &BrokerConfig, host: &str) -> bool {
     let Ok(mut addresses) = (host, 0).to_socket_addrs() else {
         let advertised = [

@@ -161,8 +161,8 @@ fn secret(path: &str) -> Option<Vec<u8>> {
     fs::read(path).ok()
 }
 
-/// Reads a configuration file; `None` if there is none. Without one that cannot be read, the broker would run with other settings,
-/// such as a shorter retention.
+/// Reads a configuration file; `None` if there is none. Without one that cannot be read, the broker would run with
+/// other settings, such as a shorter retention.
 fn read_if_there(path: &Path) -> Result<Option<String>, String> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),

@@ -91,7 +91,8 @@ fn in_background(words: &[&String]) -> Result<Action, Box<dyn Error>> {
     Ok(Action::Done(ExitCode::SUCCESS))
 }
 
-/// Asks the nodes on this machine to stop, as Kafka's script does: all of them, or those that `--node-id=` or else `--process-role=` names.
+/// Asks the nodes on this machine to stop, as Kafka's script does: all of them, or those that `--node-id=` or else
+/// `--process-role=` names.
 pub fn stop(words: &[String]) -> Result<Action, Box<dyn Error>> {
     let option = |prefix: &str| words.iter().find_map(|word| word.strip_prefix(prefix));
     let by_id = option("--node-id=").map(|id| ("node.id", id));

@@ -1,6 +1,7 @@
 //! Kafka's messages and records, declared in `definitions/` and turned into structs by `build.rs`.
 //!
-//! Each message has a module named after it: `ottla_messages::fetch_request::FetchRequest`. `README.md` explains the notation.
+//! Each message has a module named after it: `ottla_messages::fetch_request::FetchRequest`. `README.md` explains the
+//! notation.
 
 pub mod file_range;
 pub mod uuid;

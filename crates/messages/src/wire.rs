@@ -15,7 +15,8 @@ use std::mem::size_of;
 const BUDGET_PER_BYTE: usize = 8;
 const BUDGET_FIXED: usize = 1 << 20;
 
-/// Kafka's limit for topic names. A log's folder is named `topic-partition`, and file names have at most 255 characters.
+/// Kafka's limit for topic names. A log's folder is named `topic-partition`, and file names have at most 255
+/// characters.
 pub const MAX_TOPIC_LENGTH: usize = 249;
 /// Limit for the copies of topic names, one for each partition in a request. It is enough for 290,000 partitions whose
 /// topics have the longest names.
@@ -258,8 +259,9 @@ impl Reader {
         Ok(bytes)
     }
 
-    /// Charges one copy of a topic's name for each of its partitions, because handlers use it in keys and error messages. An
-    /// invalid name may be far longer than a valid one, so the rest of it counts against the smaller budget of the frame.
+    /// Charges one copy of a topic's name for each of its partitions, because handlers use it in keys and error
+    /// messages. An invalid name may be far longer than a valid one, so the rest of it counts against the smaller
+    /// budget of the frame.
     pub fn charge_topic(&mut self, name: &str, partitions: usize) -> Result<()> {
         let beyond = |length: usize| name.len().saturating_sub(length).saturating_mul(partitions);
         let left = self.budget_of_names.checked_sub(beyond(size_of::<CompactString>()));

@@ -1,5 +1,5 @@
-//! Adds the ACLs of the source to the target. Producers lose their right to write in the source before they move. So no ACL
-//! is removed, and one that denies only writes is left out if it may be that lock.
+//! Adds the ACLs of the source to the target. Producers lose their right to write in the source before they move. So no
+//! ACL is removed, and one that denies only writes is left out if it may be that lock.
 
 use crate::Messages;
 use crate::origin::Origin;

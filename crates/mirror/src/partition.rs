@@ -86,7 +86,8 @@ pub(crate) struct NextBatches {
 }
 
 impl PartitionCopy {
-    /// `first_end` is what the topic's configs say; they lack partitions that were added later. A partition `is_new` if the target has got it while this process ran.
+    /// `first_end` is what the topic's configs say; they lack partitions that were added later. A partition `is_new` if
+    /// the target has got it while this process ran.
     pub fn new(first_end: Option<Offset>, is_new: bool) -> PartitionCopy {
         PartitionCopy {
             first_end: first_end.unwrap_or(0).max(is_new.into()),
@@ -164,7 +165,8 @@ impl PartitionCopy {
         self.phase == Phase::Unconfirmed && fetched.high_watermark < self.copied.end
     }
 
-    /// The fetch offset was out of range, and these are the offsets of the source. Returns those that a first copy skips.
+    /// The fetch offset was out of range, and these are the offsets of the source. Returns those that a first copy
+    /// skips.
     pub fn source_has(&mut self, offsets: Range<Offset>) -> Option<Range<Offset>> {
         let skipped = self.position()..offsets.start;
         let skips = self.is_first_copy() && !skipped.is_empty();

@@ -325,8 +325,8 @@ impl Broker {
         Ok((lifecycle, hanging))
     }
 
-    /// Lets the sockets listen once the logs are loaded, and resolves when the broker is unfenced. `loading` is `None` if
-    /// the node is only a controller.
+    /// Lets the sockets listen once the logs are loaded, and resolves when the broker is unfenced. `loading` is `None`
+    /// if the node is only a controller.
     async fn start_after(
         loading: Option<impl Future<Output = Result<(Lifecycle, OpenTransactions), NodeError>>>,
         sockets: Vec<Bound>,
@@ -376,7 +376,8 @@ impl Broker {
                 lifecycle.stop_heartbeats().await
             }
         }
-        // Before any wait for a disk, because this broker may not learn that others lead now, and would go on acknowledging records.
+        // Before any wait for a disk, because this broker may not learn that others lead now, and would go on
+        // acknowledging records.
         listening.close_clients().await;
         // Only now, because a disk that hangs must not keep the partitions of other disks here.
         while self.background.working.join_next().await.is_some() {}
@@ -535,8 +536,9 @@ async fn follow_metadata(
     Ok((publisher, fetchers))
 }
 
-/// Opens the controller's listeners (`listen`) and loads the metadata (`follow`), in the order that the quorum needs. Both
-/// happen before the broker starts, because other brokers need the controller even if this broker's logs take long to open.
+/// Opens the controller's listeners (`listen`) and loads the metadata (`follow`), in the order that the quorum needs.
+/// Both happen before the broker starts, because other brokers need the controller even if this broker's logs take long
+/// to open.
 async fn join_quorum<T>(
     services: &Services,
     listen: impl Future<Output = ListenerTask>,
@@ -550,8 +552,8 @@ async fn join_quorum<T>(
         }
     };
     if roles.controller && !services.controller.quorum.is_only_voter() {
-        // The election needs the listeners. Like Kafka's, a controller counts as started before it, so that a script can
-        // start the next one.
+        // The election needs the listeners. Like Kafka's, a controller counts as started before it, so that a script
+        // can start the next one.
         let listening = listen.await;
         announce();
         Ok((listening, follow.await?))

@@ -119,7 +119,8 @@ pub async fn list(cluster: &mut Cluster, topic: Option<&str>) -> Answer {
     })
 }
 
-/// One group with its members and its offsets. `with_states`: whether the viewer may read the states of share partitions.
+/// One group with its members and its offsets. `with_states`: whether the viewer may read the states of share
+/// partitions.
 pub async fn describe(
     cluster: &mut Cluster,
     id: &str,

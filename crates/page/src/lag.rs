@@ -10,7 +10,8 @@ use std::ops::Range;
 /// The first fetch usually has the record. The others pass aborted transactions.
 const FETCH_SIZES: [i32; 3] = [4 << 10, 256 << 10, 1 << 20];
 
-/// In milliseconds; `None` if it is unknown. Markers and aborted records do not count, because consumers do not commit past them.
+/// In milliseconds; `None` if it is unknown. Markers and aborted records do not count, because consumers do not commit
+/// past them.
 pub async fn age(
     cluster: &mut Cluster,
     leader: NodeId,

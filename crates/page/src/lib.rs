@@ -4,8 +4,8 @@
 //! that user's password, or without credentials. All data comes through this client (`cluster`), so the brokers apply
 //! their ACLs, and the page never has the rights of the node.
 //!
-//! `topics`, `messages`, `search`, `groups`, `brokers`, `acls` and `schemas` read. `changes` has the actions that write.
-//! `http` decodes the requests, and `ottla_client::hosting::page` is all that the page knows of its node.
+//! `topics`, `messages`, `search`, `groups`, `brokers`, `acls` and `schemas` read. `changes` has the actions that
+//! write. `http` decodes the requests, and `ottla_client::hosting::page` is all that the page knows of its node.
 #![cfg(not(schedules))]
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![warn(clippy::unwrap_used)]

@@ -231,7 +231,8 @@ impl Source<'_> {
     }
 
     /// Up to `count` messages from the end of the range, newest first. A log can only be read forwards, so this reads
-    /// windows of offsets, each before the last one. Compaction and transaction markers leave fewer messages than offsets.
+    /// windows of offsets, each before the last one. Compaction and transaction markers leave fewer messages than
+    /// offsets.
     async fn last(&mut self, range: Range<Offset>, count: usize) -> Result<(Vec<Message>, Range<Offset>), ClientError> {
         let mut newest = Vec::new();
         let mut end = range.end;

@@ -105,9 +105,9 @@ impl<'a> Batches<'a> {
         self.rest
     }
 
-    /// Whether the batch that was returned last can be trusted although it begins after `expected`. No checksum covers the base
-    /// offset, so the next batch has to agree with it. The first batch of a read needs no successor, because the log has checked
-    /// it. So a caller that stops here can always read again from `expected`.
+    /// Whether the batch that was returned last can be trusted although it begins after `expected`. No checksum covers
+    /// the base offset, so the next batch has to agree with it. The first batch of a read needs no successor, because
+    /// the log has checked it. So a caller that stops here can always read again from `expected`.
     pub fn confirms_gap(&self, expected: Offset, last: &BatchHeader, is_first: bool) -> bool {
         let claimed = expected..last.next_offset();
         Batch::parse(self.rest).map_or(is_first, |next| !claimed.contains(&next.header.base_offset))

@@ -89,7 +89,8 @@ impl Accepted {
         (HEADER_SIZE + self.body.len()) as u32
     }
 
-    /// Raises the append time to `earliest`, if the batch has one that is a little earlier. If it is much earlier, the clock was set back.
+    /// Raises the append time to `earliest`, if the batch has one that is a little earlier. If it is much earlier, the
+    /// clock was set back.
     pub fn append_not_before(&mut self, earliest: Timestamp) {
         const MAX_VALIDATION_MS: i64 = 30_000;
         let shortly_before = earliest.saturating_sub(MAX_VALIDATION_MS)..earliest;
@@ -629,8 +630,8 @@ impl Check<'_> {
     }
 }
 
-/// Stops taking bytes once its output is too large. Otherwise a small batch could take minutes and gigabytes, only to be refused
-/// at the end.
+/// Stops taking bytes once its output is too large. Otherwise a small batch could take minutes and gigabytes, only to
+/// be refused at the end.
 struct Limited<F> {
     packer: Packer,
     is_full: F,

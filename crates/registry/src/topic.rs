@@ -85,8 +85,9 @@ impl Topic {
         }))
     }
 
-    /// Fails unless other brokers know no later leader. A broker that was paused or cut off does not know that it has been
-    /// replaced, but its successor is an in-sync replica. It may not even know the topic, so then any others are asked.
+    /// Fails unless other brokers know no later leader. A broker that was paused or cut off does not know that it has
+    /// been replaced, but its successor is an in-sync replica. It may not even know the topic, so then any others are
+    /// asked.
     pub async fn confirm(&self, leader: Option<Leader>) -> Result<()> {
         let here = self.metadata(TOPIC).await?;
         let witnesses = match only(here.topics)?.partitions.pop() {

@@ -1,8 +1,8 @@
 //! Runs the work of requests on the blocking pool, so that it delays no connection.
 //!
 //! The cost of a request does not show in its size: a short schema may refer to huge ones. So each starts with a small
-//! budget. If that is used up, it starts again with the full one, in a queue that has a single thread. Ordinary requests
-//! then pass the hostile ones.
+//! budget. If that is used up, it starts again with the full one, in a queue that has a single thread. Ordinary
+//! requests then pass the hostile ones.
 
 use crate::error::{Code, Result};
 use ottla_schemas::Budget;

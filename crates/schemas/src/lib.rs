@@ -32,8 +32,8 @@ impl Format {
         }
     }
 
-    /// The value of the query parameter `format` that has an effect: Avro with its references in place, or Protobuf as a
-    /// descriptor in base64.
+    /// The value of the query parameter `format` that has an effect: Avro with its references in place, or Protobuf as
+    /// a descriptor in base64.
     pub fn other_form(self) -> Option<&'static str> {
         match self {
             Format::Avro => Some("resolved"),

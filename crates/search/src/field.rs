@@ -53,7 +53,8 @@ impl Field {
         })
     }
 
-    /// With `skips_wrappers`, the path may leave out an object with a single field, in which Avro wraps a union's value.
+    /// With `skips_wrappers`, the path may leave out an object with a single field, in which Avro wraps a union's
+    /// value.
     pub fn is_in(&self, json: &[u8], skips_wrappers: bool) -> bool {
         // Most records need no parsing, unless the value has several spellings.
         let has_one_spelling = self.number.is_none() && self.instant.is_none() && self.case == Case::Exact;

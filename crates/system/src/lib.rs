@@ -1,8 +1,8 @@
 //! Access to the operating system: tasks, threads, time, randomness, sockets and flushes.
 //!
 //! All other crates use these functions instead of the system's own (`tests/layering.rs` checks this). With
-//! `--cfg simulation`, the same names belong to a simulated machine. Whole clusters then run on one thread, in virtual time
-//! and reproducible by a seed.
+//! `--cfg simulation`, the same names belong to a simulated machine. Whole clusters then run on one thread, in virtual
+//! time and reproducible by a seed.
 //!
 //! Begin with `real.rs`, which has the functions that most code uses. `crash_point` and `pauses` are hooks
 //! through which tests inject faults.

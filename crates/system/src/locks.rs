@@ -90,7 +90,8 @@ impl<T> RwLock<T> {
     }
 }
 
-/// The holder of a lock may wait for a stalled disk, so not all worker threads may wait for locks (`system/workers.rs`).
+/// The holder of a lock may wait for a stalled disk, so not all worker threads may wait for locks
+/// (`system/workers.rs`).
 #[inline]
 fn acquire<G>(try_lock: impl Fn() -> TryLockResult<G>, lock: impl FnOnce() -> LockResult<G>) -> G {
     maybe_pause();

@@ -46,8 +46,8 @@ pub(super) struct Shared {
 struct State {
     is_paused: bool,
     is_ending: bool,
-    /// Tasks that run on although their thread is no worker any more. The runtime does not wait for them before it stops its
-    /// timers, and their next use of one would panic.
+    /// Tasks that run on although their thread is no worker any more. The runtime does not wait for them before it
+    /// stops its timers, and their next use of one would panic.
     detached_tasks: usize,
     /// The runtime of each `Lane`, from its first use on.
     lanes: [Option<Runtime>; 5],

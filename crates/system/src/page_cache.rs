@@ -6,8 +6,8 @@ use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
-/// How many unwritten bytes Linux allows on the disk of this folder before it writes them by itself. That depends on the
-/// machine, the container and the device. `None` if the system does not tell.
+/// How many unwritten bytes Linux allows on the disk of this folder before it writes them by itself. That depends on
+/// the machine, the container and the device. `None` if the system does not tell.
 pub fn max_dirty_bytes(folder: &Path) -> Option<u64> {
     if super::portable_io() {
         return None;

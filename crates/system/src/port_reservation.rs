@@ -4,8 +4,8 @@ use socket2::{Domain, Socket, Type};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 
-/// A port that the system gives to no other socket, unless that asks for it by number. Connections to it are refused while
-/// no listener is open.
+/// A port that the system gives to no other socket, unless that asks for it by number. Connections to it are refused
+/// while no listener is open.
 pub struct PortReservation {
     pub port: u16,
     /// Bound, but not listening. Only Linux lets a listener bind the same port meanwhile.

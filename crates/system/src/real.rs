@@ -212,7 +212,8 @@ impl ReservedSocket {
     }
 }
 
-/// The first half of `bind`. SO_REUSEADDR lets a restarted node use its port while old connections are still in TIME_WAIT.
+/// The first half of `bind`. SO_REUSEADDR lets a restarted node use its port while old connections are still in
+/// TIME_WAIT.
 pub fn reserve(address: SocketAddr, options: SocketOptions) -> io::Result<ReservedSocket> {
     let socket = if address.is_ipv4() {
         TcpSocket::new_v4()?
@@ -278,7 +279,8 @@ fn memory_for_sockets(limits: &str, memory: &str) -> usize {
     pages.or_else(default).unwrap_or(256 << 20)
 }
 
-/// Whether the other side is known to have closed the connection, even if some of its data is unread. Needs no system call.
+/// Whether the other side is known to have closed the connection, even if some of its data is unread. Needs no system
+/// call.
 pub fn has_peer_closed(stream: &TcpStream) -> bool {
     let ready = std::pin::pin!(stream.ready(tokio::io::Interest::READABLE));
     let polled = ready.poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));

@@ -15,7 +15,8 @@ pub fn asked_to_stop() -> io::Result<impl Future<Output = ()>> {
     })
 }
 
-/// Like `asked_to_stop`, for tools. It also resolves when the terminal is closed, except under `nohup`, and returns the number of the signal.
+/// Like `asked_to_stop`, for tools. It also resolves when the terminal is closed, except under `nohup`, and returns the
+/// number of the signal.
 pub fn stop_signal() -> io::Result<impl Future<Output = u8>> {
     first_signal(!ignores_hangup())
 }

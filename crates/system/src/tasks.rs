@@ -1,7 +1,7 @@
 //! Tasks on tokio's runtime.
 //!
-//! The compiler makes a copy of tokio's task code for each type of future and of result. So both are boxed here, and all
-//! tasks share one copy. A result of `()` needs no allocation.
+//! The compiler makes a copy of tokio's task code for each type of future and of result. So both are boxed here, and
+//! all tasks share one copy. A result of `()` needs no allocation.
 
 use std::any::Any;
 use std::marker::PhantomData;

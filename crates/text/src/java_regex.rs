@@ -23,8 +23,8 @@ fn read(pattern: &str) -> Result<Regex, String> {
     read.ok_or_else(|| format!("the pattern `{pattern}` cannot be read"))
 }
 
-/// Finds `--` and `~~` in a character class, and `*` after another repetition. Such a pattern would match other names than in Java,
-/// and a tool might delete them.
+/// Finds `--` and `~~` in a character class, and `*` after another repetition. Such a pattern would match other names
+/// than in Java, and a tool might delete them.
 fn has_operator_that_java_lacks(pattern: &str) -> bool {
     let mut open_classes = 0_usize;
     let mut previous = None;

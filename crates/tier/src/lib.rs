@@ -1,4 +1,5 @@
-//! Tiered storage (KIP-405): closed segments are copied to a store, and read from there once they are gone from the disk.
+//! Tiered storage (KIP-405): closed segments are copied to a store, and read from there once they are gone from the
+//! disk.
 //!
 //! - `records` and `catalog` say which `segment`s exist. `remote_log` decides which of them belong to a replica, and
 //!   `retention` which are deleted. These do no I/O.

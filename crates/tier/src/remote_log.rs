@@ -112,8 +112,8 @@ impl LogState {
         !tiered.is_empty() && (self.epoch_at(tiered.start).is_none() || !remote.covers(tiered))
     }
 
-    /// The leader epochs, with those below the local start taken from the segments. If their file is lost, a start can rebuild
-    /// only those of the local batches.
+    /// The leader epochs, with those below the local start taken from the segments. If their file is lost, a start can
+    /// rebuild only those of the local batches.
     pub fn epochs_from(&self, listed: &[Listed]) -> Vec<EpochEntry> {
         let mut earlier = Vec::from_iter(copied(listed));
         let mut candidates = Vec::new();

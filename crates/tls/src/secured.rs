@@ -33,8 +33,8 @@ pub struct Secured {
     client: Arc<ClientConfig>,
     /// Like `client`, but without a check of the host name.
     any_name: Arc<ClientConfig>,
-    /// The trusted certificates together with the node's own chain, for `without_certificate`. A listener that only clients use
-    /// often has no trust store, and the node could not connect to itself otherwise.
+    /// The trusted certificates together with the node's own chain, for `without_certificate`. A listener that only
+    /// clients use often has no trust store, and the node could not connect to itself otherwise.
     with_own_chain: Trust,
 }
 

@@ -1,5 +1,5 @@
-//! What `kafka-share-groups` and `kafka-streams-groups` have in common: how they connect, list and select groups, and some
-//! checks of their options.
+//! What `kafka-share-groups` and `kafka-streams-groups` have in common: how they connect, list and select groups, and
+//! some checks of their options.
 
 use crate::exit::ToolExit;
 use crate::options::Options;

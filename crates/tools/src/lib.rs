@@ -11,8 +11,8 @@
 //! The other modules are shared:
 //! - `options.rs` and `commands.rs` parse the two styles of command line that Kafka's tools have. Both read the
 //!   tool's `USAGE`, which declares its options and examples. `usage/` has the types for that, and prints the help.
-//! - `java_exceptions.rs`, `java_order.rs`, `date.rs` and `numbers.rs` imitate what Java prints: exceptions, the order of hash
-//!   maps, dates and numbers.
+//! - `java_exceptions.rs`, `java_order.rs`, `date.rs` and `numbers.rs` imitate what Java prints: exceptions, the order
+//!   of hash maps, dates and numbers.
 //! - `output.rs` and `progress.rs` add what Kafka's tools lack: `--output json`, and progress on a terminal.
 //! - `group_offsets/` resets and deletes the offsets of groups, and `group_tool.rs` lists share and streams groups.
 //! - `internal.rs` and `declared.rs` decode the records of internal topics.

@@ -1,7 +1,7 @@
 //! `--output json`, an option that Kafka's tools do not have. `docs/reference/tools.md` lists the fields.
 //!
-//! With it, standard output has one JSON array and nothing else. Errors go to standard error and set the exit code to 1,
-//! even where Kafka's tool prints them to standard output or exits with 0.
+//! With it, standard output has one JSON array and nothing else. Errors go to standard error and set the exit code to
+//! 1, even where Kafka's tool prints them to standard output or exits with 0.
 
 use crate::exit::ToolExit;
 use crate::options::Options;

@@ -71,7 +71,8 @@ pub enum Rule {
     AcceptMirroredGaps,
     /// A replica with an empty log counts as in sync only if the log begins where the leader's does.
     CheckEmptyLogs,
-    /// A follower drops uncommitted records that cannot be compared with the leader's, because that has deleted its own.
+    /// A follower drops uncommitted records that cannot be compared with the leader's, because that has deleted its
+    /// own.
     DropUnconfirmed,
     /// Clients of a new leader with a hole in its log wait for its repair.
     AwaitRepair,
@@ -97,11 +98,13 @@ pub enum Rule {
     FlushShareEpoch,
     /// The batches that a producer has sent behind a refused one get the same error.
     RefuseLaterBatches,
-    /// After an error, a follower names the end of its log only if the log works and has the flush that `flush.messages` demands.
+    /// After an error, a follower names the end of its log only if the log works and has the flush that
+    /// `flush.messages` demands.
     FlushBeforeConfirming,
     /// A fetcher goes on with its other partitions while one of them waits for the disk.
     FetchDuringSlowWork,
-    /// Producers that outrun a disk are held back, so that flushes of the metadata log do not wait behind their records.
+    /// Producers that outrun a disk are held back, so that flushes of the metadata log do not wait behind their
+    /// records.
     BoundUnwrittenBytes,
     /// A request that a node has given up is not sent any more, because it could arrive after later ones.
     DiscardUnsent,

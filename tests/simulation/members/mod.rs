@@ -1,5 +1,5 @@
-//! A consumer group whose members join, hang and leave, with either protocol. Each owner of a partition must continue at
-//! the last commit of its predecessor, and a replaced owner must not commit any more.
+//! A consumer group whose members join, hang and leave, with either protocol. Each owner of a partition must continue
+//! at the last commit of its predecessor, and a replaced owner must not commit any more.
 
 mod classic;
 mod commits;

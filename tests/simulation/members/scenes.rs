@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The coordinator loses its followers. A new member must still get its id, and the leave of an old one must still count.
+/// The coordinator loses its followers. A new member must still get its id, and the leave of an old one must still
+/// count.
 pub async fn come_and_go_without_followers(history: Arc<History>) {
     let group = Group::with(history.clone(), &[Protocol::Classic]);
     let [mut staying, mut leaving, mut new] = ["a", "b", "c"].map(|name| group.member(name, false));

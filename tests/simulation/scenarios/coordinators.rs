@@ -327,8 +327,8 @@ async fn lost_marker(stage: &Stage) {
     lose(stage, Damage::OldPartitions, PARTS.name).await;
 }
 
-/// The only coordinator forgets a transaction that is still open in a partition. The node must name it, so that an administrator
-/// can abort it.
+/// The only coordinator forgets a transaction that is still open in a partition. The node must name it, so that an
+/// administrator can abort it.
 async fn lost_transaction(stage: &Stage) {
     desert(stage, Duration::from_secs(600)).await;
     lose(stage, Damage::MissingPartitions, "__transaction_state").await;
@@ -415,8 +415,8 @@ async fn marker_lost_everywhere(stage: &Stage, late: &str) {
     }
 }
 
-/// A replica copies a compacted log again, in which an aborted transaction is gone by now. Its transaction index is emptied
-/// for that, and must still be empty after a power failure.
+/// A replica copies a compacted log again, in which an aborted transaction is gone by now. Its transaction index is
+/// emptied for that, and must still be empty after a power failure.
 async fn emptied_index_returns(stage: &Stage) {
     let partition = PARTS.partition(0);
     let name = "producer".into();
@@ -458,7 +458,8 @@ async fn emptied_index_returns(stage: &Stage) {
     }
 }
 
-/// The coordinator's broker is still removing the logs of a deleted topic when a transaction writes to the new topic of that name.
+/// The coordinator's broker is still removing the logs of a deleted topic when a transaction writes to the new topic of
+/// that name.
 async fn slow_coordinator_and_new_topic(stage: &Stage) {
     let partition = PARTS.partition(0);
     let name = "producer".into();
@@ -483,7 +484,8 @@ async fn slow_coordinator_and_new_topic(stage: &Stage) {
     }
 }
 
-/// The coordinator's broker is still removing the logs of a deleted topic when a commit names that topic and another one.
+/// The coordinator's broker is still removing the logs of a deleted topic when a commit names that topic and another
+/// one.
 async fn commit_beside_deleted_topic(stage: &Stage) {
     stage.commit(1).await;
     stage.let_lead(1).await;
@@ -510,8 +512,8 @@ async fn commit_beside_deleted_topic(stage: &Stage) {
     }
 }
 
-/// While all brokers are slow to apply metadata, a coordinator is replaced, and then a topic is created. The old coordinator must not
-/// accept an offset for it, because the new one may load before it knows that topic.
+/// While all brokers are slow to apply metadata, a coordinator is replaced, and then a topic is created. The old
+/// coordinator must not accept an offset for it, because the new one may load before it knows that topic.
 async fn replaced_coordinator_and_new_topic(stage: &Stage) {
     stage.commit(1).await;
     stage.let_lead(1).await;
@@ -597,7 +599,8 @@ async fn marker_lost_in_a_shared_epoch(stage: &Stage) {
     }
 }
 
-/// A process with many share consumers ends while their fetches wait. These must not use up the deliveries of the next record.
+/// A process with many share consumers ends while their fetches wait. These must not use up the deliveries of the next
+/// record.
 async fn share_consumers_leave(stage: &Stage) {
     let partition = NUMBERS.partition(0);
     let share_group = ShareGroup::new(stage.history.clone());

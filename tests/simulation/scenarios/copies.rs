@@ -1,5 +1,5 @@
-//! An administrator moves the data to new disks: one copy while the brokers run, and a second one after they have stopped. The second
-//! copy deletes nothing, so the files that were removed in between are back.
+//! An administrator moves the data to new disks: one copy while the brokers run, and a second one after they have
+//! stopped. The second copy deletes nothing, so the files that were removed in between are back.
 
 use crate::cluster::brokers;
 use crate::damage::{Damage, take_copy};

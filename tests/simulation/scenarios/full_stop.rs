@@ -1,8 +1,9 @@
-//! All brokers stop one after the other, the files of one are damaged, and they return in any order. This scenario depends on its
-//! seed, and every tenth seed plays one of its two variants.
+//! All brokers stop one after the other, the files of one are damaged, and they return in any order. This scenario
+//! depends on its seed, and every tenth seed plays one of its two variants.
 //!
-//! Random runs damage a replica only while another one is in sync. Here it may be the only one that the controller can elect,
-//! while the others are behind, late, or cannot reach it. Each acknowledged record is left on another broker, and must survive.
+//! Random runs damage a replica only while another one is in sync. Here it may be the only one that the controller can
+//! elect, while the others are behind, late, or cannot reach it. Each acknowledged record is left on another broker,
+//! and must survive.
 
 use crate::cluster::brokers;
 use crate::configs::{TOPIC, set_config};
@@ -103,7 +104,8 @@ async fn halt(stage: &Stage, broker: HostId) {
     }
 }
 
-/// Some pauses are longer than any limited wait of a leader. Meanwhile the damaged broker may be restarted, or cut off from another.
+/// Some pauses are longer than any limited wait of a leader. Meanwhile the damaged broker may be restarted, or cut off
+/// from another.
 async fn start_slowly(stage: &Stage, damaged: HostId) {
     for broker in shuffled_brokers() {
         if broker != damaged && random::once_in(4) {

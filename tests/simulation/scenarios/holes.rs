@@ -1,4 +1,5 @@
-//! Scenarios about logs with a hole in the middle, also on several replicas at once. In most of them, each record is left on at least one.
+//! Scenarios about logs with a hole in the middle, also on several replicas at once. In most of them, each record is
+//! left on at least one.
 
 use crate::admins::Admin;
 use crate::client::Client;
@@ -154,7 +155,8 @@ pub(super) fn remove(segment: &Path) -> io::Result<()> {
     fs::remove_file(segment)
 }
 
-/// Stops the brokers in turn, so that only broker 3 can be elected. Broker 1 has no records, and broker 2 lacks the last one.
+/// Stops the brokers in turn, so that only broker 3 can be elected. Broker 1 has no records, and broker 2 lacks the
+/// last one.
 async fn stop_under_load(stage: &Stage, partition: Partition) {
     set_config(TOPIC, partition.topic.name, "min.insync.replicas", "1").await;
     for (broker, batches) in [(1, 0), (2, 8), (3, 1)] {
@@ -179,7 +181,8 @@ async fn accepting_loss(stage: &Stage, scenario: impl Future<Output = ()>) {
     }
 }
 
-/// Each replica has a flipped bit in another segment. They notice that one after the other, when they lead, unless they verify their logs.
+/// Each replica has a flipped bit in another segment. They notice that one after the other, when they lead, unless they
+/// verify their logs.
 async fn all_damaged_elsewhere(stage: &Stage, partition: Partition, verifies: bool) {
     VERIFIES_LOGS.store(verifies, Ordering::Relaxed);
     stage.write_sized(partition, 6, partition.topic.largest, TIMEOUT).await;
@@ -209,7 +212,8 @@ async fn all_lack_a_segment(stage: &Stage, partition: Partition) {
     stage.judge(partition).await;
 }
 
-/// One broker is stopped early. Of the others, one loses an old segment, and one its newest records. No record is lost on all.
+/// One broker is stopped early. Of the others, one loses an old segment, and one its newest records. No record is lost
+/// on all.
 async fn two_lose_different_records(stage: &Stage) {
     let partition = [&NUMBERS, &PARTS][random::below(2) as usize].partition(0);
     let [early, second, last] = shuffled_brokers();
@@ -262,7 +266,8 @@ async fn two_lose_different_records(stage: &Stage) {
 /// Starts all brokers, and may restart one of them during the repair.
 async fn start_in_any_order(stage: &Stage, has_lost_power: bool) {
     let order = shuffled_brokers();
-    // After a power failure, a leader does not know that it lacks records, and does not wait long for a broker that is away.
+    // After a power failure, a leader does not know that it lacks records, and does not wait long for a broker that is
+    // away.
     let restarted = (!has_lost_power).then(|| order[random::below(2) as usize]);
     for broker in order {
         if let Some(restarted) = restarted.filter(|_| broker == order[2]) {
@@ -280,7 +285,8 @@ async fn start_in_any_order(stage: &Stage, has_lost_power: bool) {
     }
 }
 
-/// The last leader has lost its end, and the only follower with these records has lost the first of them. The others must stay.
+/// The last leader has lost its end, and the only follower with these records has lost the first of them. The others
+/// must stay.
 async fn hole_reaches_beyond_the_leaders_end(stage: &Stage) {
     let partition = NUMBERS.partition(0);
     for (broker, batches) in [(1, 2), (2, 6), (3, 0)] {
@@ -345,7 +351,8 @@ async fn follower_is_damaged_within_hole(stage: &Stage) {
     start_and_expect(stage, partition, &Vec::from_iter((0..9).chain(10..15).chain(18..20))).await;
 }
 
-/// For scenarios in which all replicas have lost some records: starts the brokers, gives these up, and checks what is left.
+/// For scenarios in which all replicas have lost some records: starts the brokers, gives these up, and checks what is
+/// left.
 async fn start_and_expect(stage: &Stage, partition: Partition, expected: &[i64]) {
     [1, 2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
     if timeout(Duration::from_secs(15), read_all(partition, &stage.history))
@@ -496,8 +503,8 @@ async fn leader_has_wrong_epoch_file(stage: &Stage) {
     stage.judge(partition).await;
 }
 
-/// A power failure must not bring back the doubtful offset of a log that was copied again. The replica would disown all later
-/// records, although it may be the only one that still has them.
+/// A power failure must not bring back the doubtful offset of a log that was copied again. The replica would disown all
+/// later records, although it may be the only one that still has them.
 async fn repaired_log_stays_trusted(stage: &Stage) {
     stage.create(&LONG).await;
     let partition = LONG.partition(0);
@@ -515,7 +522,8 @@ async fn repaired_log_stays_trusted(stage: &Stage) {
     }
 }
 
-/// A share group never returns to records that it has passed, so it must not pass those that only the leader has damaged.
+/// A share group never returns to records that it has passed, so it must not pass those that only the leader has
+/// damaged.
 async fn share_group_meets_damage(stage: &Stage, how: fn(&Path) -> io::Result<()>) {
     let partition = NUMBERS.partition(0);
     let share_group = ShareGroup::new(stage.history.clone());
@@ -563,7 +571,8 @@ async fn deletion_beyond_hole(stage: &Stage) {
     }
 }
 
-/// Retention would delete the segments before the hole of the last leader, which is then restarted. The hole has not expired.
+/// Retention would delete the segments before the hole of the last leader, which is then restarted. The hole has not
+/// expired.
 async fn retention_reaches_hole(stage: &Stage) {
     let partition = NUMBERS.partition(0);
     stop_under_load(stage, partition).await;
@@ -583,7 +592,8 @@ async fn retention_reaches_hole(stage: &Stage) {
     expect_offsets(stage, partition, &[2, 3, 4, 5, 6, 7, 8]).await;
 }
 
-/// An administrator has given up the hole of the last leader. That must not wait for its followers again after the next election.
+/// An administrator has given up the hole of the last leader. That must not wait for its followers again after the next
+/// election.
 async fn given_up_hole_stays_given_up(stage: &Stage) {
     let partition = NUMBERS.partition(0);
     stop_under_load(stage, partition).await;
@@ -598,7 +608,8 @@ async fn given_up_hole_stays_given_up(stage: &Stage) {
     stage.write(partition, 1).await;
 }
 
-/// A follower has lost its high watermark, so it fetches a compacted log again. The leader does not know that it is damaged.
+/// A follower has lost its high watermark, so it fetches a compacted log again. The leader does not know that it is
+/// damaged.
 async fn only_good_copy_is_fetched_again(stage: &Stage) {
     let partition = PARTS.partition(0);
     stop_under_load(stage, partition).await;
@@ -627,8 +638,9 @@ async fn hole_and_absent_broker(stage: &Stage) {
     tokio::join!(stage.judge(partition), delay_isr);
 }
 
-/// The last leader has lost the segment with the marker of one transaction and the record of the next one, which is still open.
-/// It must not write that marker again, because it would end the second transaction on the replica that has the segment.
+/// The last leader has lost the segment with the marker of one transaction and the record of the next one, which is
+/// still open. It must not write that marker again, because it would end the second transaction on the replica that has
+/// the segment.
 async fn hole_has_the_marker(stage: &Stage) {
     let partition = PARTS.partition(0);
     set_config(TOPIC, PARTS.name, "min.compaction.lag.ms", "600000").await;
@@ -684,7 +696,8 @@ async fn damage_leader_during_copy(stage: &Stage, loss: Damage, min_isr: &str) {
     stage.damage(loss, 3, &name);
 }
 
-/// As `leader_fails_during_copy`, but broker 2 wins a preferred election after it has joined the ISR and before the leader steps aside.
+/// As `leader_fails_during_copy`, but broker 2 wins a preferred election after it has joined the ISR and before the
+/// leader steps aside.
 async fn election_interrupts_handover(stage: &Stage) {
     stage.let_lead(2).await;
     damage_leader_during_copy(stage, Damage::MissingLastSegment, "1").await;
@@ -696,7 +709,8 @@ async fn election_interrupts_handover(stage: &Stage) {
     }
 }
 
-/// Keeps asking for preferred elections. The controller's disk is slow meanwhile, because a handover would take no time otherwise.
+/// Keeps asking for preferred elections. The controller's disk is slow meanwhile, because a handover would take no time
+/// otherwise.
 async fn interrupt_with_elections(stage: &Stage, duration: Duration) {
     let controller = stage.cluster.life(CONTROLLER).expect("a running controller");
     controller.slowness_ms.store(100, Ordering::Relaxed);

@@ -21,7 +21,8 @@ pub const ALL: &[Scenario] = &[
     }),
 ];
 
-/// A disk dies unnoticed, and a reassignment then keeps only the replica on that disk. The other replicas must not be deleted.
+/// A disk dies unnoticed, and a reassignment then keeps only the replica on that disk. The other replicas must not be
+/// deleted.
 async fn idle_disk_dies(stage: &Stage) {
     let partition = NUMBERS.partition(0);
     let broker = 2;
@@ -49,7 +50,8 @@ async fn idle_disk_dies(stage: &Stage) {
     stage.judge(partition).await;
 }
 
-/// The flush of the only follower fails, and its broker is too busy to take the log offline. The record must not be acknowledged.
+/// The flush of the only follower fails, and its broker is too busy to take the log offline. The record must not be
+/// acknowledged.
 async fn follower_cannot_flush(stage: &Stage) {
     let partition = NUMBERS.partition(0);
     set_config(TOPIC, NUMBERS.name, "flush.messages", "1").await;

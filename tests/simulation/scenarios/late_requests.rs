@@ -91,7 +91,8 @@ async fn abandoned_config_change(stage: &Stage) {
     stage.judge(partition).await;
 }
 
-/// An administrator gives up a purge while the controller is suspended. If it still ran, it could undo a later change from another connection.
+/// An administrator gives up a purge while the controller is suspended. If it still ran, it could undo a later change
+/// from another connection.
 async fn forwarded_change_outlasts_a_pause(stage: &Stage) {
     let partition = NUMBERS.partition(0);
     stage.let_lead(1).await;
@@ -125,7 +126,8 @@ async fn expect_offset(stage: &Stage, expected: i64) {
     }
 }
 
-/// Commits queue up in a connection while the coordinator waits for a follower. The consumer closes it, and commits through a new one.
+/// Commits queue up in a connection while the coordinator waits for a follower. The consumer closes it, and commits
+/// through a new one.
 async fn abandoned_commits(stage: &Stage) {
     let (_, mut old, mut new) = connect_twice().await;
     for (from, to) in [(1, 2), (2, 3), (3, 1)] {
@@ -143,7 +145,8 @@ async fn abandoned_commits(stage: &Stage) {
     expect_offset(stage, 100).await;
 }
 
-/// An administrator gives up a request while the coordinator is suspended. If it still ran, it could delete a later commit.
+/// An administrator gives up a request while the coordinator is suspended. If it still ran, it could delete a later
+/// commit.
 async fn abandon(stage: &Stage, request: &dyn AnyRequest, version: i16) {
     let (coordinator, mut old, mut new) = connect_twice().await;
     let _ = new.send(&commit_request("g", 100), 8, TIMEOUT).await;
@@ -195,7 +198,8 @@ async fn large_commit_is_overtaken(stage: &Stage) {
     expect_offset(stage, 20).await;
 }
 
-/// DeleteRecords names the high watermarks of two partitions. While the first one is flushed, records are written to the second.
+/// DeleteRecords names the high watermarks of two partitions. While the first one is flushed, records are written to
+/// the second.
 async fn purge_waits_for_a_disk(stage: &Stage) {
     let (first, second) = (NUMBERS.partition(0), NUMBERS.partition(1));
     stage.write(first, 1).await;
@@ -228,7 +232,8 @@ async fn purge_waits_for_a_disk(stage: &Stage) {
     stage.judge(second).await;
 }
 
-/// A broker that has confirmed a deletion must not accept records for that topic, because they may be meant for its successor.
+/// A broker that has confirmed a deletion must not accept records for that topic, because they may be meant for its
+/// successor.
 async fn deletion_is_seen_at_once(stage: &Stage) {
     for (topic, broker) in TOPICS.iter().zip([1, 2, 3, 1]) {
         let mut client = Client::new("admin", topic.name);
@@ -240,7 +245,8 @@ async fn deletion_is_seen_at_once(stage: &Stage) {
     }
 }
 
-/// An administrator asks a suspended broker to delete a topic, and gives up. By the time it wakes up, the name may mean another topic.
+/// An administrator asks a suspended broker to delete a topic, and gives up. By the time it wakes up, the name may mean
+/// another topic.
 async fn deletion_outlasts_a_pause(stage: &Stage) {
     let partition = NUMBERS.partition(0);
     let mut client = Client::new("admin", NUMBERS.name);
@@ -256,7 +262,8 @@ async fn deletion_outlasts_a_pause(stage: &Stage) {
     stage.judge(partition).await;
 }
 
-/// A coordinator is suspended while it deletes a share group. The administrator finishes that elsewhere, and creates the group again.
+/// A coordinator is suspended while it deletes a share group. The administrator finishes that elsewhere, and creates
+/// the group again.
 async fn share_deletion_outlasts_a_pause(stage: &Stage) {
     let mut client = Client::new("admin", WIDE);
     create(WIDE, WIDTH, Vec::new()).await;
@@ -415,8 +422,8 @@ fn lose_isr_changes_after(timely: u32) {
     }));
 }
 
-/// A follower asks where the leader's logs begin, because it has missed a deletion. Before the answer comes, `num.replica.fetchers` is
-/// raised, and other fetchers copy some of these logs.
+/// A follower asks where the leader's logs begin, because it has missed a deletion. Before the answer comes,
+/// `num.replica.fetchers` is raised, and other fetchers copy some of these logs.
 async fn fetchers_change_during_reset(stage: &Stage) {
     stage.let_lead(3).await;
     stage.cluster.stop(1).await;

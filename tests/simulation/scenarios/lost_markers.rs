@@ -1,4 +1,5 @@
-//! Scenarios about a single node that loses transaction markers. No marker that it writes again may have the wrong outcome.
+//! Scenarios about a single node that loses transaction markers. No marker that it writes again may have the wrong
+//! outcome.
 
 use crate::configs::{TOPIC, set_config};
 use crate::damage::{Damage, segments};
@@ -29,7 +30,8 @@ pub const LOST_MARKERS: Scenario = scenario("markers-lost-again-and-again", Row:
 
 const POWER_FAILURES: usize = 12;
 
-/// The power fails again and again while producers write. The coordinators keep all their records, but the partitions lose their ends.
+/// The power fails again and again while producers write. The coordinators keep all their records, but the partitions
+/// lose their ends.
 async fn lose_markers(stage: &Stage) {
     let own = hosts::current().expect("the host of the clients");
     let (stop, stopping) = watch::channel(false);

@@ -1,5 +1,5 @@
-//! Scenarios about partitions with one replica in a cluster. Random runs keep at least two, because their brokers lose records.
-//! Here no broker fails, so nothing may be lost.
+//! Scenarios about partitions with one replica in a cluster. Random runs keep at least two, because their brokers lose
+//! records. Here no broker fails, so nothing may be lost.
 
 use crate::admins::Admin;
 use crate::client::Client;
@@ -37,7 +37,8 @@ fn set_slowness(stage: &Stage, broker: HostId, slowness_ms: u64) {
     life.slowness_ms.store(slowness_ms, Ordering::Relaxed);
 }
 
-/// A broker needs longer to store a metadata batch than the controller to send the next one. It must not fall ever further behind.
+/// A broker needs longer to store a metadata batch than the controller to send the next one. It must not fall ever
+/// further behind.
 async fn metadata_keeps_up_on_a_slow_disk(stage: &Stage) {
     set_slowness(stage, 1, 255);
     sleep(Duration::from_secs(90)).await;

@@ -1,10 +1,12 @@
-//! All nodes of a cluster lose power at the same moment, several times. Unlike other scenarios, this one depends on its seed,
-//! and every tenth seed plays it.
+//! All nodes of a cluster lose power at the same moment, several times. Unlike other scenarios, this one depends on its
+//! seed, and every tenth seed plays it.
 //!
-//! Random runs let only one broker lose power, because they expect every acknowledged record to survive. Here records may be lost,
-//! but only those that no replica has flushed. Afterwards all replicas must be in sync again, and serve the same records.
+//! Random runs let only one broker lose power, because they expect every acknowledged record to survive. Here records
+//! may be lost, but only those that no replica has flushed. Afterwards all replicas must be in sync again, and serve
+//! the same records.
 //!
-//! A transaction may be open when the power fails. It may hang then, as in Kafka, but those of the next producer must be exact.
+//! A transaction may be open when the power fails. It may hang then, as in Kafka, but those of the next producer must
+//! be exact.
 
 use crate::admins::Admin;
 use crate::availability;

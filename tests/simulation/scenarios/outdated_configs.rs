@@ -56,8 +56,8 @@ async fn follower_has_outdated_policy(stage: &Stage) {
     }
 }
 
-/// The leader learns at once that `min.insync.replicas` was raised and that its follower has stopped. That one is eligible, so
-/// the leader must commit nothing alone.
+/// The leader learns at once that `min.insync.replicas` was raised and that its follower has stopped. That one is
+/// eligible, so the leader must commit nothing alone.
 async fn leader_has_outdated_min_isr(stage: &Stage) {
     let partition = NUMBERS.partition(0);
     stage.let_lead(3).await;

@@ -265,7 +265,8 @@ async fn replaced_record(stage: &Stage) {
         return stage.history.wrong("everything was flushed that has changed");
     }
     disk::note_loss(3);
-    // This waits until it has left the ISR. Otherwise the dead process could be elected, and another replica would be read.
+    // This waits until it has left the ISR. Otherwise the dead process could be elected, and another replica would be
+    // read.
     write(1, TIMEOUT).await;
     stage.cluster.start(3);
     stage.let_lead(3).await;
@@ -354,8 +355,8 @@ async fn old_copy(stage: &Stage, damage: Damage) {
     stage.judge(partition).await;
 }
 
-/// The last leader is restored from a copy that ends with records which only it had. The others have fewer, but committed
-/// ones in their place.
+/// The last leader is restored from a copy that ends with records which only it had. The others have fewer, but
+/// committed ones in their place.
 async fn old_copy_with_uncommitted_end(stage: &Stage) {
     stage.create(&topics::LONG).await;
     let partition = topics::LONG.partition(0);
@@ -425,7 +426,8 @@ async fn last_leader_lacks(stage: &Stage, damage: Damage) {
     stage.judge(partition).await;
 }
 
-/// All brokers lose power. Only the last leader, broker 3, had not flushed its latest records, and nothing shows that they are gone.
+/// All brokers lose power. Only the last leader, broker 3, had not flushed its latest records, and nothing shows that
+/// they are gone.
 async fn let_last_leader_lose_power(stage: &Stage) -> Partition {
     stage.create(&topics::LONG).await;
     let partition = topics::LONG.partition(0);
@@ -492,7 +494,8 @@ async fn orphaned_copy_has_a_hole(stage: &Stage) {
     stage.judge(partition).await;
 }
 
-/// All brokers lose power, and one runs afterwards but never fetches. One partition never had records, and one has deleted them all.
+/// All brokers lose power, and one runs afterwards but never fetches. One partition never had records, and one has
+/// deleted them all.
 async fn empty_logs_after_blackout(stage: &Stage) {
     let emptied = NUMBERS.partition(0);
     stage.write(emptied, 3).await;
@@ -508,7 +511,8 @@ async fn empty_logs_after_blackout(stage: &Stage) {
     }
 }
 
-/// The last leader has lost its first segment. One follower lacks only the latest records, and the other one nearly all.
+/// The last leader has lost its first segment. One follower lacks only the latest records, and the other one nearly
+/// all.
 async fn hole_is_not_copied(stage: &Stage) {
     let partition = NUMBERS.partition(0);
     set_config(TOPIC, NUMBERS.name, "min.insync.replicas", "1").await;
@@ -523,7 +527,8 @@ async fn hole_is_not_copied(stage: &Stage) {
     stage.judge(partition).await;
 }
 
-/// The log is empty at a high offset when the power fails. A replica that was away still has records, but only deleted ones.
+/// The log is empty at a high offset when the power fails. A replica that was away still has records, but only deleted
+/// ones.
 async fn stale_replica_is_no_better(stage: &Stage) {
     stage.create(&topics::LONG).await;
     let partition = topics::LONG.partition(0);
@@ -540,7 +545,8 @@ async fn stale_replica_is_no_better(stage: &Stage) {
     stage.judge(partition).await;
 }
 
-/// A page in the middle of a segment is lost after a clean stop, so the start does not notice it. Then that replica leads.
+/// A page in the middle of a segment is lost after a clean stop, so the start does not notice it. Then that replica
+/// leads.
 async fn flushed_page_lost(stage: &Stage) {
     stage.create(&topics::LONG).await;
     let partition = topics::LONG.partition(0);
@@ -580,8 +586,8 @@ async fn follower_has_unread_damage(stage: &Stage, damage: Damage) {
     stage.judge(partition).await;
 }
 
-/// A leader dies with records that only it has. Before it returns, its successor deletes the records up to an offset among
-/// them, in the middle of one of its own batches.
+/// A leader dies with records that only it has. Before it returns, its successor deletes the records up to an offset
+/// among them, in the middle of one of its own batches.
 async fn diverged_and_trimmed(stage: &Stage) {
     let partition = NUMBERS.partition(0);
     stage.let_lead(3).await;
@@ -671,7 +677,8 @@ async fn flipped_epoch(stage: &Stage) {
     stage.judge(partition).await;
 }
 
-/// Now and then a file cannot be opened while a log is compacted. No round may leave files that the next start would use.
+/// Now and then a file cannot be opened while a log is compacted. No round may leave files that the next start would
+/// use.
 async fn compaction_short_of_files(stage: &Stage) {
     let partition = LATEST.partition(0);
     let folder = stage.cluster.folder(1).join(partition.to_string());
@@ -695,7 +702,8 @@ async fn compaction_short_of_files(stage: &Stage) {
     stage.judge(partition).await;
 }
 
-/// Now and then a file cannot be opened while the logs of a topic are created. All replicas must work without a restart.
+/// Now and then a file cannot be opened while the logs of a topic are created. All replicas must work without a
+/// restart.
 async fn new_topic_short_of_files(stage: &Stage) {
     brokers().iter().for_each(|node| disk::run_short_of_files(*node, true));
     topics::create(again::NAME, 20, Vec::new()).await;
@@ -824,7 +832,8 @@ async fn folders_moved_by_hand(stage: &Stage) {
     stage.judge(partition).await;
 }
 
-/// A leader dies with a record that no follower has. Records are deleted before it returns, and nothing is written afterwards.
+/// A leader dies with a record that no follower has. Records are deleted before it returns, and nothing is written
+/// afterwards.
 async fn deletion_while_leader_is_away(stage: &Stage) {
     let partition = NUMBERS.partition(0);
     stage.let_lead(3).await;
@@ -840,7 +849,8 @@ async fn deletion_while_leader_is_away(stage: &Stage) {
     stage.judge(partition).await;
 }
 
-/// A partition with one replica moves from broker to broker while a producer writes, and its new broker is killed each time.
+/// A partition with one replica moves from broker to broker while a producer writes, and its new broker is killed each
+/// time.
 async fn moves_with_one_replica(stage: &Stage) {
     let partition = NUMBERS.partition(0);
     let mut admin = Admin::new(stage.history.clone());
@@ -858,7 +868,8 @@ async fn moves_with_one_replica(stage: &Stage) {
     stage.judge(partition).await;
 }
 
-/// All brokers lose power soon after retention has deleted all records. They must not take these for lost, and use their offsets again.
+/// All brokers lose power soon after retention has deleted all records. They must not take these for lost, and use
+/// their offsets again.
 async fn retention_and_power_failure(stage: &Stage) {
     let partition = BRIEF.partition(0);
     stage.write(partition, 5).await;
@@ -933,7 +944,8 @@ async fn topic_appears_between_batches(stage: &Stage) {
     expect_same_refusal(stage, &mut client, 0, ErrorCode::UnknownTopicOrPartition).await;
 }
 
-/// A producer's first batch is refused for lack of in-sync replicas, and the next one arrives when there are enough again.
+/// A producer's first batch is refused for lack of in-sync replicas, and the next one arrives when there are enough
+/// again.
 async fn follower_returns_between_batches(stage: &Stage) {
     let mut client = Client::new("pipelined", NUMBERS.name);
     stage.let_lead(1).await;
@@ -945,7 +957,8 @@ async fn follower_returns_between_batches(stage: &Stage) {
     expect_same_refusal(stage, &mut client, 0, ErrorCode::NotEnoughReplicas).await;
 }
 
-/// A producer's first batch is appended by a leader that is just being replaced. The next one arrives when that leads again.
+/// A producer's first batch is appended by a leader that is just being replaced. The next one arrives when that leads
+/// again.
 async fn first_batch_is_cut_off(stage: &Stage) {
     let mut client = Client::new("pipelined", NUMBERS.name);
     stage.let_lead(1).await;

@@ -93,7 +93,8 @@ async fn power_fails_during_repair(stage: &Stage, partition: Partition) {
     }
 }
 
-/// The ABORT marker of broker 3 is damaged while its cleaner pauses. The others remove the marker and the aborted record.
+/// The ABORT marker of broker 3 is damaged while its cleaner pauses. The others remove the marker and the aborted
+/// record.
 async fn damaged_marker_is_compacted_elsewhere(stage: &Stage) {
     let partition = PARTS.partition(0);
     stage.let_lead(1).await;

@@ -1,4 +1,5 @@
-//! Scenarios about reads that take so long that the log changes meanwhile. In random seeds, responses are too small to wait for their consumer.
+//! Scenarios about reads that take so long that the log changes meanwhile. In random seeds, responses are too small to
+//! wait for their consumer.
 
 use crate::client::Client;
 use crate::cluster::CONTROLLER;
@@ -32,7 +33,8 @@ pub const ALL: &[Scenario] = &[
 
 const BATCH_BYTES: usize = 300;
 
-/// While a response waits for its consumer, the broker finds damage, and copies the log from a replica that has compacted it.
+/// While a response waits for its consumer, the broker finds damage, and copies the log from a replica that has
+/// compacted it.
 async fn log_is_copied_under_a_response(stage: &Stage) {
     let compacted = LATEST.partition(0);
     stage.create(&LONG).await;

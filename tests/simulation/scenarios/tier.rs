@@ -97,7 +97,8 @@ async fn copy_is_interrupted(stage: &Stage) {
     stage.let_lead(2).await;
 }
 
-/// Writes arrive late, for longer than an unfinished copy stays. The topic is deleted meanwhile, and brokers may be killed.
+/// Writes arrive late, for longer than an unfinished copy stays. The topic is deleted meanwhile, and brokers may be
+/// killed.
 async fn deletion_during_copies(stage: &Stage) {
     let mut recreator = Recreator::new(stage.history.clone());
     for number in 0..4 {

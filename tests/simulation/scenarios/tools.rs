@@ -24,7 +24,8 @@ pub const ALL: &[Scenario] = &[
     }),
 ];
 
-/// The broker that the producer has asked for metadata is cut off from the cluster, and still names itself as the leader.
+/// The broker that the producer has asked for metadata is cut off from the cluster, and still names itself as the
+/// leader.
 async fn tool_asks_a_cut_off_broker(stage: &Stage) {
     stage.let_lead(1).await;
     let producer = tools::producer(stage.history.clone(), &[]);
@@ -46,7 +47,8 @@ async fn throttled_tool(stage: &Stage) {
     write_without_retries(stage, 2_000, &[("batch.size", "2000")]).await;
 }
 
-/// The same with requests that are too large for the socket's buffer, so that the producer is writing when it is throttled.
+/// The same with requests that are too large for the socket's buffer, so that the producer is writing when it is
+/// throttled.
 async fn throttled_tool_fills_its_socket(stage: &Stage) {
     for config in ["internal.segment.bytes", "max.message.bytes"] {
         set_config(TOPIC, NUMBERS.name, config, "1000000").await;

@@ -1,5 +1,5 @@
-//! Checks that tiered storage comes to rest after the faults: all records are copied and gone from the disks, and the store
-//! has the objects of the live segments and no others.
+//! Checks that tiered storage comes to rest after the faults: all records are copied and gone from the disks, and the
+//! store has the objects of the live segments and no others.
 
 use crate::client::Client;
 use crate::cluster::brokers;
@@ -80,7 +80,8 @@ async fn check() -> Result<(), String> {
     Ok(())
 }
 
-/// Retention judges a segment that was once damaged by the time of its file. That is a real time, far in the simulated future.
+/// Retention judges a segment that was once damaged by the time of its file. That is a real time, far in the simulated
+/// future.
 pub fn date_segments() {
     let now = UNIX_EPOCH + Duration::from_millis(system::date() as u64);
     for partition in TOPICS.into_iter().flat_map(|topic| topic.all_partitions()) {

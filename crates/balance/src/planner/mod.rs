@@ -1,8 +1,8 @@
 //! Finds the moves toward a goal.
 //!
 //! The planner changes a copy of the assignment, one replica at a time: `required.rs` for the moves that must happen,
-//! and `even.rs` for the load. It stops once a whole round changes nothing, so a second plan is empty. Brokers and racks
-//! are indexes here, and ties go to the lower broker id.
+//! and `even.rs` for the load. It stops once a whole round changes nothing, so a second plan is empty. Brokers and
+//! racks are indexes here, and ties go to the lower broker id.
 
 mod even;
 mod leaders;

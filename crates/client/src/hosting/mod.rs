@@ -1,7 +1,7 @@
 //! All that a node and the schema registry in it know of each other. `page` has the same for the web page.
 //!
-//! The registry is a Kafka client: it gets no logs and no metadata, only a way to send requests. The node, in turn, does
-//! not depend on the registry's crate, so it is the same with and without that feature.
+//! The registry is a Kafka client: it gets no logs and no metadata, only a way to send requests. The node, in turn,
+//! does not depend on the registry's crate, so it is the same with and without that feature.
 
 pub mod page;
 

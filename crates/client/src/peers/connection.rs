@@ -51,8 +51,8 @@ pub enum OtherProtocol {
 }
 
 impl OtherProtocol {
-    /// Recognizes the first bytes of a TLS alert or of an HTTP response. As the size of a frame they would mean more than
-    /// 300 MB, which the first response on a connection never has.
+    /// Recognizes the first bytes of a TLS alert or of an HTTP response. As the size of a frame they would mean more
+    /// than 300 MB, which the first response on a connection never has.
     fn beginning_with(bytes: [u8; 4]) -> Option<OtherProtocol> {
         match &bytes {
             [0x15, 0x03, ..] => Some(OtherProtocol::Tls),
@@ -154,8 +154,8 @@ impl Connection {
         self.call(&versions_request(), API_VERSIONS, time_limit).await
     }
 
-    /// Sends a request and waits for its response. `time_limit` limits the time without any data, so a large response may
-    /// take longer.
+    /// Sends a request and waits for its response. `time_limit` limits the time without any data, so a large response
+    /// may take longer.
     pub async fn call<Q: Request>(&mut self, request: &Q, version: i16, time_limit: Duration) -> io::Result<Q::Answer> {
         self.ask(request, version, time_limit).await?.read().map_err(invalid)
     }

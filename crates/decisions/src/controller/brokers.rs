@@ -132,8 +132,8 @@ impl Controller {
         })
     }
 
-    /// Whether the request comes from the next process of a broker that gives no sign of life, although it has a session.
-    /// A new controller grants one to each broker, also to those that died with the previous controller.
+    /// Whether the request comes from the next process of a broker that gives no sign of life, although it has a
+    /// session. A new controller grants one to each broker, also to those that died with the previous controller.
     fn is_succeeded_by(&self, broker: &Broker, request: &BrokerRegistrationRequest) -> bool {
         let is_unheard = !self
             .heartbeats
@@ -170,8 +170,9 @@ impl Controller {
         Ok(())
     }
 
-    /// A broker must support the finalized feature levels. Features and levels that this controller does not support are
-    /// not checked: the log may come from another controller, and a broker of this version does not support them either.
+    /// A broker must support the finalized feature levels. Features and levels that this controller does not support
+    /// are not checked: the log may come from another controller, and a broker of this version does not support them
+    /// either.
     fn check_features(&self, request: &BrokerRegistrationRequest) -> Result<Vec<BrokerFeature>, Refusal> {
         let finalized = |name: &str| match name {
             feature::KRAFT_VERSION => self.settings().quorum.kraft_version,

@@ -164,7 +164,8 @@ impl Controller {
                     let resource = ConfigResource::new(kind, resource_name.clone());
                     let altered = self
                         .authorize(caller, &resource)
-                        // The request will be refused, and checking the rest would only delay the heartbeats of brokers.
+                        // The request will be refused, and checking the rest would only delay the heartbeats of
+                        // brokers.
                         .and_then(|()| Controller::bounded(records.len()))
                         .and_then(|()| alter(&resource, &change));
                     altered.map(|altered| records.extend(altered))
@@ -353,8 +354,8 @@ impl Controller {
         }
     }
 
-    /// Whether the same min.insync.replicas applies before and after this record's request. Kafka clears the eligible replicas even
-    /// then, and loses their records if the leader's power fails.
+    /// Whether the same min.insync.replicas applies before and after this record's request. Kafka clears the eligible
+    /// replicas even then, and loses their records if the leader's power fails.
     fn keeps_min_isr(&self, record: &ConfigRecord, new_default: Option<Option<&str>>) -> bool {
         let of_cluster = self.image().config(&ConfigResource::all_brokers());
         let of_cluster = of_cluster
@@ -381,8 +382,8 @@ fn new_default_min_isr(records: &[MetadataRecord]) -> Option<Option<&str>> {
     })
 }
 
-/// Records that name the candidates again for each partition of this topic that waits for one of them. With `keeps_min_isr`,
-/// also for those that have a leader.
+/// Records that name the candidates again for each partition of this topic that waits for one of them. With
+/// `keeps_min_isr`, also for those that have a leader.
 fn keep_candidates(topic: &Topic, keeps_min_isr: bool) -> impl Iterator<Item = MetadataRecord> {
     let waiting = topic
         .partitions()

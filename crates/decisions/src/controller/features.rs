@@ -235,7 +235,8 @@ impl Controller {
         local.or_else(broker).or_else(others).or_else(unknown)
     }
 
-    /// Nothing keeps the lists of eligible leader replicas up to date while the feature is off, so none must outlive it.
+    /// Nothing keeps the lists of eligible leader replicas up to date while the feature is off, so none must outlive
+    /// it.
     fn drop_eligible(&self) -> Vec<MetadataRecord> {
         let mut partitions = self.image().topics().flat_map(|topic| topic.partitions());
         let is_needed = partitions.any(|partition| !partition.isr.is_empty() && !partition.eligible_leaders.is_empty());
@@ -243,8 +244,8 @@ impl Controller {
         clear.into_iter().chain(self.refill_empty_isrs()).collect()
     }
 
-    /// Without eligible leader replicas, only the ISR says who may lead. So they return to each empty ISR, or else the last leader
-    /// does. In Kafka, such a partition needs an unclean election.
+    /// Without eligible leader replicas, only the ISR says who may lead. So they return to each empty ISR, or else the
+    /// last leader does. In Kafka, such a partition needs an unclean election.
     fn refill_empty_isrs(&self) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
         for topic in self.image().topics() {

@@ -92,8 +92,9 @@ impl Controller {
         // A fenced or restarted broker must not join the ISR: its fetches may have come from a process that no longer
         // exists, and whose records are lost.
         if isr.iter().any(|(id, epoch)| !self.is_eligible(*id, *epoch)) {
-            // A fenced broker may return in the same epoch, and a late copy of this request must not be accepted then: the leader
-            // commits without that broker from now on. Unlike in Kafka, an empty change raises the partition epoch.
+            // A fenced broker may return in the same epoch, and a late copy of this request must not be accepted then:
+            // the leader commits without that broker from now on. Unlike in Kafka, an empty change raises the partition
+            // epoch.
             let may_return = isr.iter().all(|(id, epoch)| self.has_epoch(*id, *epoch));
             let nothing = PartitionChangeRecord {
                 topic_id: topic.id,

@@ -107,7 +107,8 @@ impl Controller {
     }
 
     /// Drops the replicas that were being added. If only those are in sync, this needs an unclean election, which the
-    /// topic must allow. Unlike in Kafka, it must also allow it if too few copies of the committed records would be left.
+    /// topic must allow. Unlike in Kafka, it must also allow it if too few copies of the committed records would be
+    /// left.
     fn cancel_reassignment(&self, topic: &Topic, partition: &Partition) -> Result<Option<MetadataRecord>, Refusal> {
         if !partition.is_reassigning() {
             return Err(Refusal::bare(ErrorCode::NoReassignmentInProgress));

@@ -7,7 +7,8 @@ use crate::metadata::{CoordinatorInputs, offsets_compression};
 use ottla_records::compress::Codec;
 use ottla_types::ErrorCode;
 
-/// The context of one command of the group coordinator. It counts the bytes of its records, because they must all fit into one batch.
+/// The context of one command of the group coordinator. It counts the bytes of its records, because they must all fit
+/// into one batch.
 pub type CommandContext<'a> = crate::command_context::CommandContext<'a, Groups, Notes>;
 
 impl<'a> CommandContext<'a> {
@@ -38,8 +39,8 @@ impl<'a> CommandContext<'a> {
     }
 
     /// Adds all records or none. If they do not fit, the error is UNKNOWN_SERVER_ERROR, and the rest of the iterator is
-    /// not consumed. As in Kafka, their size after compression counts. That takes long to find out, so it is done only for the
-    /// first records of a command.
+    /// not consumed. As in Kafka, their size after compression counts. That takes long to find out, so it is done only
+    /// for the first records of a command.
     pub fn record_all(&mut self, records: impl IntoIterator<Item = Record>) -> Result<(), ErrorCode> {
         let before = self.decision.records.len();
         let room = self.room;

@@ -76,7 +76,8 @@ pub fn max(world: &CoordinatorInputs) -> usize {
     }
 }
 
-/// The coordinator compresses a batch, and the log does so again if the topic has a codec of its own. It must fit both times.
+/// The coordinator compresses a batch, and the log does so again if the topic has a codec of its own. It must fit both
+/// times.
 fn compressions(world: &CoordinatorInputs) -> impl Iterator<Item = Compression> {
     let of_topic = match world.image.topic_value(CONSUMER_OFFSETS, "compression.type") {
         Some("uncompressed") => Some(Codec::None),
@@ -85,7 +86,8 @@ fn compressions(world: &CoordinatorInputs) -> impl Iterator<Item = Compression> 
     std::iter::once(offsets_compression(&world.config)).chain(of_topic.map(Compression::of))
 }
 
-/// Whether these records fit into one batch once they are compressed. Some room is left for small records that follow them.
+/// Whether these records fit into one batch once they are compressed. Some room is left for small records that follow
+/// them.
 pub fn fit_compressed(records: &[Record], world: &CoordinatorInputs) -> bool {
     compressions(world).all(|compression| fit_with(compression, records, world))
 }

@@ -17,8 +17,8 @@ impl Image {
             .filter_map(move |broker| self.reachable(broker.id, listener))
     }
 
-    /// The brokers that the broker `own` names to clients. If none can be reached, it names itself, because librdkafka never
-    /// connects again after an empty list.
+    /// The brokers that the broker `own` names to clients. If none can be reached, it names itself, because librdkafka
+    /// never connects again after an empty list.
     pub fn listed_brokers(&self, own: NodeId, listener: &str) -> impl Iterator<Item = (&Arc<Broker>, &Endpoint)> {
         let mut reachable = self.reachable_brokers(listener).peekable();
         let own = self.broker(own).filter(|_| reachable.peek().is_none());

@@ -35,7 +35,8 @@ impl CoordinatorInputs {
     }
 }
 
-/// How group coordinators compress their records. `offsets.topic.compression.codec` is a number, unlike other compression configs.
+/// How group coordinators compress their records. `offsets.topic.compression.codec` is a number, unlike other
+/// compression configs.
 pub fn offsets_compression(config: &BrokerConfig) -> Compression {
     let id = i16::try_from(config.values().int("offsets.topic.compression.codec")).ok();
     Compression::of(id.and_then(Codec::from_id).unwrap_or(Codec::None))

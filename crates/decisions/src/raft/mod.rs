@@ -6,8 +6,8 @@
 //! `replica/` is the whole protocol: a node that can vote, lead, follow and observe. Its front page describes how to
 //! use it.
 //!
-//! An observer is a node that copies the metadata log without being a voter, as every broker does. `observers.rs` is the
-//! leader's view of them.
+//! An observer is a node that copies the metadata log without being a voter, as every broker does. `observers.rs` is
+//! the leader's view of them.
 
 pub mod entries;
 pub mod epoch;

@@ -28,8 +28,8 @@ pub struct Acknowledgement {
 }
 
 impl Acknowledgement {
-    /// Reads the acknowledgement batches of one partition in a request. Each has a first and a last offset, and either one
-    /// type or one for each offset. They must be in ascending order.
+    /// Reads the acknowledgement batches of one partition in a request. Each has a first and a last offset, and either
+    /// one type or one for each offset. They must be in ascending order.
     pub fn parse<'a>(
         batches: impl Iterator<Item = (Offset, Offset, &'a [i8])>,
         may_renew: bool,
@@ -100,7 +100,8 @@ impl SharePartition {
         Ok(())
     }
 
-    /// The offsets from the first to the last record that `acknowledge` would reject. `None` if there is none, or if it would fail.
+    /// The offsets from the first to the last record that `acknowledge` would reject. `None` if there is none, or if it
+    /// would fail.
     pub fn would_reject(
         &self,
         member: &str,

@@ -59,7 +59,8 @@ impl SharePartition {
         wanted
     }
 
-    /// Locks available records for a member. `batches` are the consecutive batches that a read from `from` has returned.
+    /// Locks available records for a member. `batches` are the consecutive batches that a read from `from` has
+    /// returned.
     pub fn acquire(
         &mut self,
         from: Offset,
@@ -177,8 +178,8 @@ impl SharePartition {
     }
 }
 
-/// Records that have failed often are delivered in ever smaller portions, and alone at their last attempt. So one record
-/// that crashes its consumers does not take its neighbours with it. Returns the size of the portion.
+/// Records that have failed often are delivered in ever smaller portions, and alone at their last attempt. So one
+/// record that crashes its consumers does not take its neighbours with it. Returns the size of the portion.
 fn cap_after_failures(run: &Run, settings: &ShareSettings) -> Option<i64> {
     let limit = settings.delivery_count_limit;
     let halvings = run.count.checked_sub((limit.saturating_add(1) / 2).max(2))?;

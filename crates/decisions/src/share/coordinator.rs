@@ -1,6 +1,7 @@
 //! The share coordinator: the stored states of the share partitions in one partition of `__share_group_state`.
 //!
-//! That topic is not compacted. Instead, `Command::Snapshot` writes all states again, and the older records are deleted.
+//! That topic is not compacted. Instead, `Command::Snapshot` writes all states again, and the older records are
+//! deleted.
 
 use crate::machine::{Decision, Machine, Ticket};
 use crate::metadata::CoordinatorInputs;

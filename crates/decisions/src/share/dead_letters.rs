@@ -1,5 +1,5 @@
-//! The dead-letter queue of Kafka 4.4 (KIP-1191): a record that is rejected, or delivered too often, is reported in a topic
-//! before it is archived.
+//! The dead-letter queue of Kafka 4.4 (KIP-1191): a record that is rejected, or delivered too often, is reported in a
+//! topic before it is archived.
 
 use crate::metadata::{ConfigResource, Image, ResourceKind, feature};
 use crate::share::partition::Delivery;
@@ -36,8 +36,8 @@ impl DeadLetterTopic {
         (!name.is_empty() && image.feature(feature::SHARE_VERSION) >= 2).then_some(name)
     }
 
-    /// Fails with the reason if the broker must not write to the group's topic. The broker writes with its own rights, so
-    /// the topic has to allow that. A topic that does not exist is returned only if it may be created.
+    /// Fails with the reason if the broker must not write to the group's topic. The broker writes with its own rights,
+    /// so the topic has to allow that. A topic that does not exist is returned only if it may be created.
     pub fn of(group: &str, image: &Image, config: &BrokerConfig) -> Result<DeadLetterTopic, ConfigError> {
         let name = Self::name(group, image).ok_or(ConfigError::Invalid(
             "the group has no dead-letter topic any more".into(),

@@ -1,11 +1,11 @@
-//! Share groups (KIP-932) read a topic as a queue: the broker hands each record to one consumer at a time, until a consumer
-//! accepts or rejects it.
+//! Share groups (KIP-932) read a topic as a queue: the broker hands each record to one consumer at a time, until a
+//! consumer accepts or rejects it.
 //!
 //! Three parts work together, often on different brokers:
 //!
 //! - The group coordinator knows the members and assigns partitions to them (`group/share/`).
-//! - The leader of a partition tracks the delivery of each record, separately for each group. That is a *share partition*.
-//!   Begin with `partition.rs`.
+//! - The leader of a partition tracks the delivery of each record, separately for each group. That is a *share
+//!   partition*. Begin with `partition.rs`.
 //! - The share coordinator stores the state of share partitions in `__share_group_state`, so that the next leader can
 //!   continue (`coordinator.rs`).
 

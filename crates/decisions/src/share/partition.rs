@@ -4,7 +4,8 @@
 //! state. `acquisition.rs` hands them to consumers, and `acknowledgements.rs` takes the results.
 //!
 //! Changes take effect at once, and are collected for the share coordinator (`take_changes`). The caller confirms an
-//! acknowledgement only after that write has succeeded. If it fails, the caller drops this value and reads the state again.
+//! acknowledgement only after that write has succeeded. If it fails, the caller drops this value and reads the state
+//! again.
 
 use crate::share::state::{ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, merge};
 use crate::share::{ShareSettings, ShareState, StateBatch};
@@ -81,8 +82,8 @@ pub struct SharePartition {
 }
 
 impl SharePartition {
-    /// Continues from a stored state. If that has no start offset, it begins at `reset_to`. That offset then counts as a
-    /// change, so that the next leader does not choose a later one.
+    /// Continues from a stored state. If that has no start offset, it begins at `reset_to`. That offset then counts as
+    /// a change, so that the next leader does not choose a later one.
     pub fn new(stored: &ShareState, leader_epoch: LeaderEpoch, reset_to: Offset) -> SharePartition {
         let start = if stored.start_offset < 0 {
             reset_to
@@ -157,8 +158,8 @@ impl SharePartition {
         self.advance();
     }
 
-    /// Gives up the records below this offset, because they were deleted. A consumer may still acknowledge those that it
-    /// holds, and those that wait for a dead letter still get one.
+    /// Gives up the records below this offset, because they were deleted. A consumer may still acknowledge those that
+    /// it holds, and those that wait for a dead letter still get one.
     pub fn skip_to(&mut self, offset: Offset) {
         self.extend_to(offset, Delivery::Available, 0);
         let is_open = |run: &Run| run.delivery == Delivery::Available;

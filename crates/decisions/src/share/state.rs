@@ -69,8 +69,8 @@ macro_rules! share_state_batches {
 pub use share_state_batches as state_batches;
 
 /// Merges batches into a sorted list without overlaps, and drops what lies below `start_offset`. Where batches overlap,
-/// a state that ends the deliveries wins, then the higher delivery count, and then the higher state. So the order of writes
-/// does not matter.
+/// a state that ends the deliveries wins, then the higher delivery count, and then the higher state. So the order of
+/// writes does not matter.
 pub(super) fn merge<'a>(batches: impl IntoIterator<Item = &'a StateBatch>, start_offset: Offset) -> Vec<StateBatch> {
     // The offsets at which a batch begins (+1) and ends (-1), each with its rank.
     let mut edges = Vec::new();

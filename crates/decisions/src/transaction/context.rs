@@ -13,7 +13,8 @@ const FRAME: usize = 256;
 /// Maximum length of a transactional id. Strings in a key have a two-byte length.
 const MAX_ID_LENGTH: usize = i16::MAX as usize;
 
-/// The context of one command of the transaction coordinator. It counts the bytes of its records, because they must all fit into one batch.
+/// The context of one command of the transaction coordinator. It counts the bytes of its records, because they must all
+/// fit into one batch.
 pub type CommandContext<'a> = crate::command_context::CommandContext<'a, Transactions>;
 
 impl<'a> CommandContext<'a> {
@@ -61,8 +62,8 @@ impl<'a> CommandContext<'a> {
         Ok(())
     }
 
-    /// Sets the timer that aborts a transaction. Kafka checks only at intervals, so it aborts half an interval late on average. That lets
-    /// the ten-second transactions of Kafka Streams outlast the failover of a broker.
+    /// Sets the timer that aborts a transaction. Kafka checks only at intervals, so it aborts half an interval late on
+    /// average. That lets the ten-second transactions of Kafka Streams outlast the failover of a broker.
     pub fn time_out(&mut self, id: CompactString, left_ms: i64) {
         let interval = self.int("transaction.abort.timed.out.transaction.cleanup.interval.ms");
         self.set_timer(Timer::Timeout(id), left_ms + i64::from(interval) / 2);

@@ -43,8 +43,8 @@ impl Source {
     }
 }
 
-/// The marker of one transaction for the partitions that one broker leads. The caller passes the deliveries of a request
-/// back to `Delivery::answered`.
+/// The marker of one transaction for the partitions that one broker leads. The caller passes the deliveries of a
+/// request back to `Delivery::answered`.
 #[derive(Clone, Debug)]
 pub struct MarkerDelivery {
     source: Source,

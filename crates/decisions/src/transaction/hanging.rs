@@ -4,10 +4,12 @@
 //! from the coordinator's log.
 //!
 //! A hanging transaction holds back the last stable offset, so consumers with read_committed cannot get past it. After
-//! such a failure the broker asks the coordinator for the `ExpectedOutcome` of each open transaction, and writes the marker again.
+//! such a failure the broker asks the coordinator for the `ExpectedOutcome` of each open transaction, and writes the
+//! marker again.
 //!
-//! A wrong marker is worse than none, so the coordinator names an outcome only if its log shows that this marker was due in this
-//! partition (`outcomes.rs`). A transaction that the coordinator has lost stays open, because it may have been committed.
+//! A wrong marker is worse than none, so the coordinator names an outcome only if its log shows that this marker was
+//! due in this partition (`outcomes.rs`). A transaction that the coordinator has lost stays open, because it may have
+//! been committed.
 
 use crate::transaction::state::TransactionStatus;
 use crate::transaction::transaction::Transaction;

@@ -5,8 +5,8 @@
 //! marker is handed out only after the outcome of its transaction is committed.
 //!
 //! A transaction is a two-phase commit. The producer registers each partition before it writes there (`producers.rs`).
-//! EndTxn stores the outcome in this coordinator's log, which makes it final (`end_txn.rs`). Then every partition gets a
-//! commit or abort marker (`delivery.rs`), and the transaction is stored as complete. Begin with `transaction.rs`,
+//! EndTxn stores the outcome in this coordinator's log, which makes it final (`end_txn.rs`). Then every partition gets
+//! a commit or abort marker (`delivery.rs`), and the transaction is stored as complete. Begin with `transaction.rs`,
 //! which has these changes of state.
 
 mod context;

@@ -24,8 +24,8 @@ pub struct TxnOutcomes {
     /// The latest epoch that went on after the end of a transaction. It identifies none, even if the producer then
     /// changes to the newer protocol.
     shared_epoch: Option<ProducerEpoch>,
-    /// The transactions with their own epoch in each partition, oldest first. One that does not name a partition says nothing about
-    /// it, because it may have reused the epoch of a lost one.
+    /// The transactions with their own epoch in each partition, oldest first. One that does not name a partition says
+    /// nothing about it, because it may have reused the epoch of a lost one.
     own_outcomes: HashMap<(CompactString, PartitionId), Vec<Outcome>>,
 }
 
@@ -73,8 +73,8 @@ impl TxnOutcomes {
         match record.state {
             // The record has the epoch after that of its transaction.
             PrepareCommit if is_own => self.add_own_outcome(record, epoch.saturating_sub(1)),
-            // If the coordinator aborts a transaction by itself, the record has the cluster's version and may skip epochs. So
-            // only the previous record tells the transaction's epoch, and whether others shared it.
+            // If the coordinator aborts a transaction by itself, the record has the cluster's version and may skip
+            // epochs. So only the previous record tells the transaction's epoch, and whether others shared it.
             PrepareAbort if epoch > self.epoch && self.has_own_epoch => self.add_own_outcome(record, self.epoch),
             PrepareCommit | PrepareAbort if !is_own => self.shared_epoch = Some(self.epoch),
             _ => {}

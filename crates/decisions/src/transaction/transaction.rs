@@ -17,8 +17,8 @@ pub const NO_EPOCH: ProducerEpoch = -1;
 const LAST_EPOCH: ProducerEpoch = ProducerEpoch::MAX - 1;
 /// Timeout of a transaction that ends only by request (two-phase commit).
 pub const NO_TIMEOUT: i32 = i32::MAX;
-/// How many epochs a new producer skips after a power failure. Partitions may know epochs that the coordinator has lost, and would
-/// take the records of a producer with such an epoch for duplicates.
+/// How many epochs a new producer skips after a power failure. Partitions may know epochs that the coordinator has
+/// lost, and would take the records of a producer with such an epoch for duplicates.
 const SKIPPED_EPOCHS: ProducerEpoch = 1_000;
 
 /// An epoch beyond those that may have followed this one before a power failure.
@@ -91,8 +91,8 @@ impl Transaction {
         self.producer.epoch >= LAST_EPOCH
     }
 
-    /// Skips the epochs that may have been given out before a power failure at this time. `None` if the producer has begun a
-    /// transaction or got its epoch since, because nothing is missing then.
+    /// Skips the epochs that may have been given out before a power failure at this time. `None` if the producer has
+    /// begun a transaction or got its epoch since, because nothing is missing then.
     pub fn after_power_failure(&self, time: Timestamp) -> Option<Transaction> {
         let last_active = if self.started == NO_TIMESTAMP {
             self.updated
@@ -115,8 +115,8 @@ impl Transaction {
         self.producer.epoch == NO_EPOCH || held.id == self.producer.id || has_succeeded
     }
 
-    /// Whether this producer's transaction has timed out in its last epoch. A timer has no new producer id to give, so the
-    /// producer gets one with its next request.
+    /// Whether this producer's transaction has timed out in its last epoch. A timer has no new producer id to give, so
+    /// the producer gets one with its next request.
     pub fn owes_next_id(&self, held: Producer) -> bool {
         let is_aborted = self.version >= OWN_EPOCHS && self.state == TransactionStatus::CompleteAbort;
         is_aborted

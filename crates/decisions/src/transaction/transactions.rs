@@ -43,14 +43,16 @@ pub struct Transactions {
     pub(in crate::transaction) round: u64,
     /// How transactions have ended, as far as the log contained it when it was loaded.
     pub(in crate::transaction) endings: HashMap<ProducerId, TxnOutcomes>,
-    /// The producers in a log that has lost records. Partitions may know later epochs of them, so a new producer gets a new id.
+    /// The producers in a log that has lost records. Partitions may know later epochs of them, so a new producer gets a
+    /// new id.
     pub(in crate::transaction) outdated: BTreeSet<ProducerId>,
-    /// The producers with a transaction that stays open in a partition, and its epoch. They keep their id, because only their next
-    /// marker can end it.
+    /// The producers with a transaction that stays open in a partition, and its epoch. They keep their id, because only
+    /// their next marker can end it.
     pub(in crate::transaction) left_open: HashMap<ProducerId, ProducerEpoch>,
     /// How many gaps the log has had so far while it is loaded.
     gaps: u64,
-    /// Whether `apply` no longer collects `endings`, because the log is loaded or no `ExpectedOutcome` will be asked for.
+    /// Whether `apply` no longer collects `endings`, because the log is loaded or no `ExpectedOutcome` will be asked
+    /// for.
     skips_endings: bool,
 }
 
@@ -62,7 +64,8 @@ impl Transactions {
         Transactions::default()
     }
 
-    /// A coordinator that will not be asked for a `ExpectedOutcome`. It saves the memory for that, which can be many times the size of its log.
+    /// A coordinator that will not be asked for a `ExpectedOutcome`. It saves the memory for that, which can be many
+    /// times the size of its log.
     pub fn without_endings() -> Transactions {
         Transactions {
             skips_endings: true,

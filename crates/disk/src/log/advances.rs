@@ -25,8 +25,8 @@ pub(super) fn advanced_ms(advances: &ClockAdvances, segment: &Segment) -> i64 {
 }
 
 impl Log {
-    /// Starts a new segment if the active one has reached `segment.ms`, or with `always` if it has any records. An append
-    /// would not notice an advance, because it compares the timestamps of records.
+    /// Starts a new segment if the active one has reached `segment.ms`, or with `always` if it has any records. An
+    /// append would not notice an advance, because it compares the timestamps of records.
     pub fn roll_if_old(&self, always: bool, now: Timestamp) -> Result<(), Rejection> {
         self.usable()?;
         let segments = self.segments();

@@ -263,7 +263,8 @@ pub struct EpochOrder {
 }
 
 impl EpochOrder {
-    /// Returns `false` for a batch whose epoch goes back. It must not be learned, because that would remove all later epochs.
+    /// Returns `false` for a batch whose epoch goes back. It must not be learned, because that would remove all later
+    /// epochs.
     pub fn accepts(&mut self, header: &BatchHeader) -> bool {
         let previous = self.previous.replace(*header);
         let later = previous.filter(|previous| (0..previous.leader_epoch).contains(&header.leader_epoch));

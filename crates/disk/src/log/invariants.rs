@@ -80,7 +80,8 @@ impl LogOffsets {
 }
 
 impl Tail {
-    /// The segments cover the local offsets, and readers see exactly what the active one has. Returns the log end offset.
+    /// The segments cover the local offsets, and readers see exactly what the active one has. Returns the log end
+    /// offset.
     fn check(&self, name: &str, segments: &Segments, local_start: Offset) -> Offset {
         let check = |holds: bool, problem: &str| invariant!(holds, "{name}: {problem}");
         check(

@@ -397,8 +397,8 @@ impl Producers {
             .min()
     }
 
-    /// Forgets the producer of a batch that skips sequence numbers, if an earlier leader may have let it expire and then compacted the
-    /// batches with these numbers away. Returns whether it did.
+    /// Forgets the producer of a batch that skips sequence numbers, if an earlier leader may have let it expire and
+    /// then compacted the batches with these numbers away. Returns whether it did.
     pub fn forget_outdated(&mut self, header: &BatchHeader, expired_at: Timestamp) -> bool {
         let is_outdated = self.get(header.producer_id).is_some_and(|known| {
             (header.producer_epoch, header.base_sequence) > (known.epoch, known.last_sequence())

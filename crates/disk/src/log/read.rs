@@ -55,7 +55,8 @@ impl LogSlice {
         Some(self.segments_from_source()?.get(1)?.base_offset)
     }
 
-    /// The position in the file and the header of each complete batch that begins below `end`, but at least of the first.
+    /// The position in the file and the header of each complete batch that begins below `end`, but at least of the
+    /// first.
     pub fn headers_before(&self, end: Offset) -> Result<Vec<(u64, BatchHeader)>, ReadError> {
         let (Some(range), Some([segment, ..])) = (&self.range, self.segments_from_source()) else {
             return Ok(Vec::new());
@@ -75,8 +76,8 @@ impl LogSlice {
         }
     }
 
-    /// `None` unless all complete batches are empty. Otherwise the offset after them, and after the empty ones that follow
-    /// in their segment.
+    /// `None` unless all complete batches are empty. Otherwise the offset after them, and after the empty ones that
+    /// follow in their segment.
     pub fn end_of_empty_batches(&self) -> Result<Option<Offset>, ReadError> {
         let Some(range) = self.range.as_ref().filter(|_| self.first_size == HEADER_SIZE as u64) else {
             return Ok(None);
@@ -132,8 +133,8 @@ impl LogSlice {
         Ok(parts)
     }
 
-    /// Whether the file has another base offset for the first batch. `Log::read` does not look at the latest batches, whose
-    /// positions it remembers.
+    /// Whether the file has another base offset for the first batch. `Log::read` does not look at the latest batches,
+    /// whose positions it remembers.
     pub fn has_wrong_offset(&self) -> bool {
         let (Some(range), mut stored) = (&self.range, [0; 8]) else {
             return false;
@@ -180,7 +181,8 @@ pub enum ReadError {
 }
 
 impl ReadError {
-    /// Whether the records themselves are damaged or cannot be read from the disk, so that another attempt would fail, too.
+    /// Whether the records themselves are damaged or cannot be read from the disk, so that another attempt would fail,
+    /// too.
     pub fn is_damage(&self) -> bool {
         match self {
             ReadError::OutOfRange { .. } | ReadError::Tiered => false,
@@ -295,14 +297,15 @@ impl Log {
         };
         let next = segments.get(index + 1).map(|next| next.base_offset);
         let until = behind.map(|entry| entry.last_offset).or(next);
-        // A marker in a gap before the slice never arrives, so the consumer would drop all later batches of its producer.
+        // A marker in a gap before the slice never arrives, so the consumer would drop all later batches of its
+        // producer.
         let from = from.max(slice.first_offset);
         aborted_between(segments, from, until.unwrap_or_else(|| self.end_offset()))
             .map_err(|error| self.as_damage_if_deleted(error))
     }
 
-    /// The size of the batches between two offsets, if the tail knows it. `None` for the first batch of a segment, because
-    /// a reader of the previous one must not wait for more.
+    /// The size of the batches between two offsets, if the tail knows it. `None` for the first batch of a segment,
+    /// because a reader of the previous one must not wait for more.
     pub fn recent_bytes(&self, from: Offset, to: Offset) -> Option<u64> {
         if from == to {
             return Some(0);

@@ -460,7 +460,8 @@ impl Log {
         })
     }
 
-    /// Takes the log offline if a write has failed because of the whole disk. A disk that is only read would never fail otherwise.
+    /// Takes the log offline if a write has failed because of the whole disk. A disk that is only read would never fail
+    /// otherwise.
     pub fn check_disk_error(&self, error: &io::Error) {
         if limits::is_of_disk(error) {
             // The caller reports the error.

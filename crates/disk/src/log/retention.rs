@@ -208,7 +208,8 @@ pub(super) struct Retention {
 impl Retention {
     /// How many of the oldest segments can be deleted.
     /// A segment can go if it lies below the log start offset, if the log is still at least `retention.bytes` large
-    /// without it, or if it is older than `retention.ms`. Only the records below `counted_below` count towards the size.
+    /// without it, or if it is older than `retention.ms`. Only the records below `counted_below` count towards the
+    /// size.
     fn count_deletable(&self, counted_below: Offset, now: Timestamp) -> io::Result<usize> {
         let segments = &self.segments;
         let (_, max_bytes) = self.settings.local_limits();

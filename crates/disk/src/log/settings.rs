@@ -19,8 +19,8 @@ pub struct LogSettings {
     pub index_bytes: u32,
     pub index_interval_bytes: u32,
     pub preallocate: bool,
-    /// The metadata log begins at its oldest snapshot, and even a power failure must leave no gap in it. That costs a flush for each
-    /// new or removed segment.
+    /// The metadata log begins at its oldest snapshot, and even a power failure must leave no gap in it. That costs a
+    /// flush for each new or removed segment.
     pub is_metadata_log: bool,
     pub retention_ms: i64,
     pub retention_bytes: i64,

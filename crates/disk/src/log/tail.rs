@@ -12,7 +12,8 @@ const REMEMBERED: usize = 32;
 /// The end of a log as readers see it.
 pub struct Tail {
     pub end_offset: Offset,
-    /// The active segment. Its base offset would not identify it, because compaction may give that to another segment later.
+    /// The active segment. Its base offset would not identify it, because compaction may give that to another segment
+    /// later.
     pub segment: Arc<Segment>,
     /// Number of bytes of the active segment that may be read.
     pub size: u64,

@@ -99,8 +99,8 @@ impl Log {
         }
     }
 
-    /// Whether the producer snapshot at the local start is lost. The local batches cannot replace it, because they do not
-    /// tell where a transaction has begun in remote storage. This reads a file.
+    /// Whether the producer snapshot at the local start is lost. The local batches cannot replace it, because they do
+    /// not tell where a transaction has begun in remote storage. This reads a file.
     pub(super) fn lacks_tiered_producers(&self) -> bool {
         let local_start = self.local_start();
         let is_lost = |bytes: Option<Vec<u8>>| bytes.and_then(|bytes| producer_snapshot::decode(&bytes)).is_none();
@@ -154,7 +154,8 @@ impl Log {
         committed.saturating_sub(segments.bytes_below(offset, end))
     }
 
-    /// The offsets and the size of the first segment that is not copied yet, once it is closed and its transactions have ended.
+    /// The offsets and the size of the first segment that is not copied yet, once it is closed and its transactions
+    /// have ended.
     pub fn next_to_copy(&self) -> Option<(Range<Offset>, u64)> {
         let segments = self.segments();
         let [segment, next, ..] = segments.starting_at(self.offsets.copied_end()) else {

@@ -54,8 +54,8 @@ impl Log {
         Ok(start)
     }
 
-    /// Moves the log start offset up to `before`, and returns the new one. A negative `before` means the high watermark.
-    /// The records may return after a power failure until `LogDirs::keep_log_starts` was called.
+    /// Moves the log start offset up to `before`, and returns the new one. A negative `before` means the high
+    /// watermark. The records may return after a power failure until `LogDirs::keep_log_starts` was called.
     pub fn move_log_start(&self, before: Offset) -> Result<Offset, ReadError> {
         let before = if before < 0 { self.high_watermark() } else { before };
         // Checked under the lock, because this replica may have become a follower that truncates its log.
@@ -109,7 +109,8 @@ impl Log {
         self.writer().was_flushed_to > self.recovery_point()
     }
 
-    /// Moves the log start offset and the high watermark into what a truncation has left, in memory and in the checkpoints.
+    /// Moves the log start offset and the high watermark into what a truncation has left, in memory and in the
+    /// checkpoints.
     fn narrow_to(&self, start: Offset, end: Offset) -> io::Result<()> {
         self.offsets.clamp(start, end);
         self.dir.note_change();
@@ -139,7 +140,8 @@ impl Log {
         self.raise_in_checkpoint(|dir, log| dir.raise_log_start(log, start))
     }
 
-    /// Like `in_checkpoint`, but does nothing if the log was deleted meanwhile. The entry may belong to a new topic of the same name by then.
+    /// Like `in_checkpoint`, but does nothing if the log was deleted meanwhile. The entry may belong to a new topic of
+    /// the same name by then.
     fn raise_in_checkpoint(
         &self,
         raise: impl FnOnce(&Dir, &TopicPartition) -> io::Result<()>,
@@ -203,8 +205,8 @@ impl Log {
         Ok(())
     }
 
-    /// The position at which a segment is cut, and the log end offset after that. Damage may come earlier than `offset`. Then
-    /// more is cut than should be, and the rest has to be repaired. The metadata log fails instead.
+    /// The position at which a segment is cut, and the log end offset after that. Damage may come earlier than
+    /// `offset`. Then more is cut than should be, and the rest has to be repaired. The metadata log fails instead.
     fn place_of_cut(&self, segment: &Segment, offset: Offset) -> io::Result<(u64, Offset)> {
         // A segment that goes completely is not read, because its first batch may be damaged.
         if offset <= segment.base_offset {

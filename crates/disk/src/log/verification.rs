@@ -121,8 +121,8 @@ impl Verifications {
         }
     }
 
-    /// Call this after a marker that may not have increased the epoch, and so may have ended the verified transaction itself. Older
-    /// coordinators do not tell, so the producer has to repeat its request.
+    /// Call this after a marker that may not have increased the epoch, and so may have ended the verified transaction
+    /// itself. Older coordinators do not tell, so the producer has to repeat its request.
     pub fn withdraw(&mut self, producer: ProducerId) {
         if let Some(known) = self.by_producer.get_mut(&producer) {
             (known.guard, known.was_withdrawn) = (Guard::unique(), true);
@@ -171,8 +171,8 @@ impl Producers {
                 return Err(Rejection::new(ErrorCode::InvalidTxnState, message));
             }
         } else if rules.origin == Some(Origin::Coordinator) && matches!(rules.proof, Proof::Guard(_)) {
-            // Other offsets have overtaken these during their verification, perhaps those of the next transaction. They have no
-            // sequence numbers that would tell.
+            // Other offsets have overtaken these during their verification, perhaps those of the next transaction. They
+            // have no sequence numbers that would tell.
             return Err(verify_again());
         }
         match rules.origin {

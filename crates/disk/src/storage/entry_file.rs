@@ -44,8 +44,8 @@ const UNKNOWN: u32 = u32::MAX;
 const REPLACED: u32 = u32::MAX - 1;
 
 /// The suffix of a file that was set aside, so that a new one can take its name: 0 for none, 1 for `.deleted`, and a
-/// larger number for `.<number>.deleted`, which is used if an older file may have been called `.deleted`. A slow reader of that
-/// file may open it again after its removal, and must not get another one. So no larger number is used twice.
+/// larger number for `.<number>.deleted`, which is used if an older file may have been called `.deleted`. A slow reader
+/// of that file may open it again after its removal, and must not get another one. So no larger number is used twice.
 #[derive(Debug, Default)]
 pub struct Aside(AtomicU32);
 
@@ -54,9 +54,11 @@ impl Aside {
         named(own, self.0.load(Ordering::Acquire))
     }
 
-    /// Renames the file. Returns its new name, or `None` if there was no file. `is_successor`: it has replaced a file of the same name.
+    /// Renames the file. Returns its new name, or `None` if there was no file. `is_successor`: it has replaced a file
+    /// of the same name.
     pub fn set(&self, own: &Path, is_successor: bool) -> io::Result<Option<PathBuf>> {
-        // Not an atomic from `locks`, because the runs of `tests/schedules` on different threads cannot share one of those.
+        // Not an atomic from `locks`, because the runs of `tests/schedules` on different threads cannot share one of
+        // those.
         static NEXT: std::sync::atomic::AtomicU32 = std::sync::atomic::AtomicU32::new(2);
         let number = if is_successor || named(own.to_path_buf(), 1).exists() {
             NEXT.fetch_add(1, Ordering::Relaxed).max(2)

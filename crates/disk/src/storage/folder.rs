@@ -59,8 +59,8 @@ impl Folder {
         Ok(())
     }
 
-    /// Runs `act` while the folder keeps its name. Code that changes files without the log's writer lock needs this, because
-    /// the old path may lead to the folder of a new topic after a deletion.
+    /// Runs `act` while the folder keeps its name. Code that changes files without the log's writer lock needs this,
+    /// because the old path may lead to the folder of a new topic after a deletion.
     pub(crate) fn without_rename<T>(&self, act: impl FnOnce() -> T) -> T {
         let _in_use = is_switched_on(Rule::KeepFolderName).then(|| self.name_in_use.read());
         act()

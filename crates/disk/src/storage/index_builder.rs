@@ -53,7 +53,8 @@ impl IndexBuilder {
         self.since_index += header.size().unwrap_or(0) as u64;
     }
 
-    /// Gives the next batch an entry. A later start does not know of the damage before it, and could not search past that.
+    /// Gives the next batch an entry. A later start does not know of the damage before it, and could not search past
+    /// that.
     pub fn pass_damage(&mut self) {
         self.since_index = u64::from(self.interval) + 1;
     }

@@ -107,7 +107,8 @@ pub(crate) fn lock_file(path: &Path) -> io::Result<Option<File>> {
         Err(std::fs::TryLockError::WouldBlock) => return Ok(None),
         Err(std::fs::TryLockError::Error(error)) => return Err(error),
     }
-    // Only Linux keeps the two kinds apart. On macOS the first lock excludes Java, and would exclude the second one, too.
+    // Only Linux keeps the two kinds apart. On macOS the first lock excludes Java, and would exclude the second one,
+    // too.
     let locked = if cfg!(target_os = "linux") {
         rustix::fs::fcntl_lock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive)
     } else {

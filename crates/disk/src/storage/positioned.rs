@@ -71,10 +71,10 @@ const PAGE: u64 = 4096;
 /// Unit that a disk writes completely or not at all.
 const SECTOR: u64 = 512;
 
-/// Whether a page between two positions was not written to disk. After a power failure, such a page holds only zeros from the
-/// end of its last write on. Other kinds of damage hardly ever zero the end of a page. `offset` is that of the batch which should
-/// begin at `from`. Records may have zeros, too, so a page that has anything before them counts only with `may_be_torn`.
-/// Then each sector is judged like a page.
+/// Whether a page between two positions was not written to disk. After a power failure, such a page holds only zeros
+/// from the end of its last write on. Other kinds of damage hardly ever zero the end of a page. `offset` is that of the
+/// batch which should begin at `from`. Records may have zeros, too, so a page that has anything before them counts only
+/// with `may_be_torn`. Then each sector is judged like a page.
 pub(crate) fn lacks_a_page(file: &File, from: u64, to: u64, offset: Offset, may_be_torn: bool) -> io::Result<bool> {
     // No header of a batch has this many zeros in a row.
     const LONGER_THAN_IN_A_HEADER: u64 = 16;

@@ -39,8 +39,8 @@ pub(super) fn fill(mut file: File, bytes: &[u8], durable: bool) -> io::Result<()
     Ok(())
 }
 
-/// Writes a few bytes in place, without a flush. If their number is always the same, a power failure leaves the old or the new
-/// ones. A file that was replaced without a flush may be empty instead.
+/// Writes a few bytes in place, without a flush. If their number is always the same, a power failure leaves the old or
+/// the new ones. A file that was replaced without a flush may be empty instead.
 pub(crate) fn overwrite(path: &Path, bytes: &[u8]) -> io::Result<()> {
     crash_point::reached();
     crash_point::before_opening()?;

@@ -154,8 +154,8 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Moves past the bad batch at the current position, so that `resynchronize` does not search its records. Their values may
-    /// contain batches, too. If its end is unknown, this moves by one byte.
+    /// Moves past the bad batch at the current position, so that `resynchronize` does not search its records. Their
+    /// values may contain batches, too. If its end is unknown, this moves by one byte.
     ///
     /// Batches from `complete_below` on may be torn. The length of an earlier one counts only if something confirms it.
     pub fn pass_bad_batch(&mut self, complete_below: Offset) -> io::Result<()> {
@@ -178,8 +178,9 @@ impl<'a> Scan<'a> {
         Ok(self.peek()?.filter(|header| header.is_plausible(Offset::MIN)))
     }
 
-    /// Whether the batch at `start` really ends at the current position. Its checksum does not cover the length. But a producer can make
-    /// the checksum fit a part of its batch, so all records must be there, too. Compressed ones could be followed by anything.
+    /// Whether the batch at `start` really ends at the current position. Its checksum does not cover the length. But a
+    /// producer can make the checksum fit a part of its batch, so all records must be there, too. Compressed ones could
+    /// be followed by anything.
     fn has_only_wrong_length(&mut self, start: u64, header: BatchHeader) -> io::Result<bool> {
         let length = i32::try_from(self.position - start).map_or(0, |size| size - LOG_OVERHEAD as i32);
         let header = BatchHeader { length, ..header };

@@ -243,8 +243,8 @@ impl Segment {
         }
     }
 
-    /// The batch of the first index entry after this position. A recovery has given the batch after each damage an entry, but a
-    /// lookup finds that only for its last offset.
+    /// The batch of the first index entry after this position. A recovery has given the batch after each damage an
+    /// entry, but a lookup finds that only for its last offset.
     fn batch_after_damage(&self, file: &File, position: u64) -> Option<(u64, BatchHeader)> {
         let entry = self.index.after(position + 1).ok()??;
         let header = self.header_at(file, entry.position.into()).ok()??;
@@ -298,8 +298,8 @@ impl Segment {
         }
     }
 
-    /// Whether a batch claims offsets of the batch after it, or offsets from `until` on. No checksum covers the base offset, so
-    /// this is the only sign of a flipped bit in it. `end` is the readable size of the file.
+    /// Whether a batch claims offsets of the batch after it, or offsets from `until` on. No checksum covers the base
+    /// offset, so this is the only sign of a flipped bit in it. `end` is the readable size of the file.
     pub fn overlaps_next(&self, position: u64, header: &BatchHeader, end: u64, until: Offset) -> io::Result<bool> {
         if header.next_offset() > until {
             return Ok(true);
@@ -312,8 +312,9 @@ impl Segment {
         Ok(next.is_some_and(|next| next.base_offset < header.next_offset()))
     }
 
-    /// Marks the damaged bytes at `offset`, so that readers get an error there. A damaged header shortly before it may be
-    /// the cause, and is marked at its own offsets. Returns the offset of the next intact batch, or `until` if none follows in this segment.
+    /// Marks the damaged bytes at `offset`, so that readers get an error there. A damaged header shortly before it may
+    /// be the cause, and is marked at its own offsets. Returns the offset of the next intact batch, or `until` if none
+    /// follows in this segment.
     pub fn fence(&self, offset: Offset, until: Offset) -> io::Result<Offset> {
         let file = self.file()?;
         let end = self.size();
@@ -378,8 +379,8 @@ impl Segment {
         Ok(if genuine { u64::from(entry.position) } else { 0 })
     }
 
-    /// Whether an entry of the offset index matches the batch at its position. Older versions of Kafka wrote one entry for several batches,
-    /// with the position of the first and the offset of the last.
+    /// Whether an entry of the offset index matches the batch at its position. Older versions of Kafka wrote one entry
+    /// for several batches, with the position of the first and the offset of the last.
     pub fn is_batch_at(&self, file: &File, entry: &OffsetEntry) -> io::Result<bool> {
         let start = u64::from(entry.position);
         let mut last = self.header_at(file, start)?.map(|header| header.last_offset());
@@ -565,8 +566,8 @@ impl Segment {
         Ok(largest)
     }
 
-    /// Treats the offset and the time index as empty if they were deleted from outside. Not so the transaction index, because
-    /// consumers would then get aborted records of earlier segments.
+    /// Treats the offset and the time index as empty if they were deleted from outside. Not so the transaction index,
+    /// because consumers would then get aborted records of earlier segments.
     pub fn forget_deleted_indexes(&self) {
         self.index.file.forget_if_deleted();
         self.time_index.file.forget_if_deleted();

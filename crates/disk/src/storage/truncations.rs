@@ -4,7 +4,8 @@
 use ottla_system::locks::Mutex;
 use ottla_system::locks::atomic::{AtomicU32, Ordering};
 
-/// The truncations of one segment by this process. Most segments have none, and each takes a change of the leader or a repair.
+/// The truncations of one segment by this process. Most segments have none, and each takes a change of the leader or a
+/// repair.
 #[derive(Default)]
 pub struct Truncations {
     /// The length of `positions`, so that readers usually need no lock.

@@ -3,8 +3,8 @@
 //! A fetch with `read_committed` returns the entries that overlap its records, so that the consumer can skip them. A
 //! transaction is listed in the segment that has its marker, which may be a later one than that of its records.
 //!
-//! The format has no checksum, and one wrong bit would make aborted records visible. So a summary of each block of entries
-//! stays in memory, and every read is checked against it. It also tells which blocks a fetch need not read.
+//! The format has no checksum, and one wrong bit would make aborted records visible. So a summary of each block of
+//! entries stays in memory, and every read is checked against it. It also tells which blocks a fetch need not read.
 
 use crate::storage::entry_file::EntryFile;
 use crate::storage::file_pool::FilePool;
@@ -43,7 +43,8 @@ struct Block {
     checksum: u32,
     first_marker: Offset,
     last_marker: Offset,
-    /// The lowest first offset of its transactions. `Offset::MIN` if it is known to be damaged, so that no reader skips it.
+    /// The lowest first offset of its transactions. `Offset::MIN` if it is known to be damaged, so that no reader skips
+    /// it.
     first_offset: Offset,
     last_stable_offset: Offset,
 }
@@ -85,7 +86,8 @@ impl Block {
 /// The transaction index of a segment.
 pub struct TxnIndex {
     pub file: EntryFile<ENTRY>,
-    /// An entry is added here after it was written, and removed here before the file is cut. No other lock is taken under this one.
+    /// An entry is added here after it was written, and removed here before the file is cut. No other lock is taken
+    /// under this one.
     blocks: Mutex<Vec<Block>>,
 }
 
@@ -143,7 +145,8 @@ impl TxnIndex {
         Ok(())
     }
 
-    /// Removes transactions whose marker is at `offset` or later. Damaged entries may stay, so that readers notice them.
+    /// Removes transactions whose marker is at `offset` or later. Damaged entries may stay, so that readers notice
+    /// them.
     pub fn truncate(&self, offset: Offset) -> io::Result<()> {
         let mut blocks = self.blocks.lock().clone();
         blocks.truncate(blocks.partition_point(|block| block.first_marker < offset));

@@ -192,8 +192,8 @@ async fn move_coordinator(nodes: &Nodes, request: MoveCoordinator) -> Answer {
     to_json(&MovedCoordinator { from, to })
 }
 
-/// Makes a broker the preferred replica and lets it be elected, as an administrator would. So it stays the leader. A broker
-/// without a replica takes over that of the leader.
+/// Makes a broker the preferred replica and lets it be elected, as an administrator would. So it stays the leader. A
+/// broker without a replica takes over that of the leader.
 async fn move_leaders(
     nodes: &Nodes,
     topic: &str,
@@ -249,7 +249,8 @@ async fn move_leaders(
         .await
 }
 
-/// The replicas with the new leader first. Without `to`, that is the next one in sync, or else any other of the `brokers`.
+/// The replicas with the new leader first. Without `to`, that is the next one in sync, or else any other of the
+/// `brokers`.
 fn new_replicas(partition: &Partition, brokers: &[NodeId], to: Option<NodeId>) -> Result<Vec<NodeId>, Error> {
     let in_sync = partition.replicas.iter().filter(|id| partition.isr.contains(id));
     let mut candidates = in_sync

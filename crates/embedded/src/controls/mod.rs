@@ -130,8 +130,8 @@ impl Handler for Api {
 }
 
 impl Api {
-    /// Keeps web pages out. A browser sends JSON to another site only if that agrees, and names the site in `Origin`. A page
-    /// can also make its own name resolve to this machine, which shows in `Host`.
+    /// Keeps web pages out. A browser sends JSON to another site only if that agrees, and names the site in `Origin`. A
+    /// page can also make its own name resolve to this machine, which shows in `Host`.
     fn check_origin(&self, request: &Request) -> Result<(), Refusal> {
         if let Err(foreign) = request.check_host(&self.nodes.http_hosts()) {
             return Err(Refusal::new(403, foreign.to_string()));

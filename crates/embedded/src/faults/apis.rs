@@ -167,7 +167,8 @@ whole! {
     UpdateFeaturesRequest();
 }
 
-/// For requests with a list of names: the field of `Target`, the list and the name in its items, and the same for the response.
+/// For requests with a list of names: the field of `Target`, the list and the name in its items, and the same for the
+/// response.
 macro_rules! by_name {
     ($($request:ident $field:ident: $list:ident[$($name:ident)?] => $rows:ident[$row_name:ident];)*) => {$(
         impl Faultable for $request {
@@ -198,8 +199,8 @@ by_name! {
     DescribeTransactionsRequest transactional_id: transactional_ids[] => transaction_states[transactional_id];
 }
 
-/// For requests with topics and their partitions: each list with the fields that identify its items, and the same for the response.
-/// Then follow the field for the error, and those that have another value than their default with it.
+/// For requests with topics and their partitions: each list with the fields that identify its items, and the same for
+/// the response. Then follow the field for the error, and those that have another value than their default with it.
 macro_rules! by_partition {
     ($($request:ident($($field:ident: $from:ident),*)
         $topics:ident[$name:ident $(, $id:ident)?].$partitions:ident[$($index:ident)?]
@@ -266,7 +267,8 @@ by_partition! {
 const TOPIC: i8 = 2;
 const GROUP: i8 = 32;
 
-/// For requests about configs. Their resources may also be brokers, which only a rule without a topic and a group matches.
+/// For requests about configs. Their resources may also be brokers, which only a rule without a topic and a group
+/// matches.
 macro_rules! by_resource {
     ($($request:ident => $rows:ident;)*) => {$(
         impl Faultable for $request {

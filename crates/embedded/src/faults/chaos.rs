@@ -1,8 +1,9 @@
 //! Chooses faults that a correct application survives. There is no I/O here.
 //!
-//! The requests of one API for one topic, group or transactional id form a series. A series meets a fault with its first or second
-//! request, and soon all other kinds, because most tests are short. Later the gaps grow, so that a long test is not slowed
-//! down much. The choice depends on the seed and on the order of requests, but not on time or on names.
+//! The requests of one API for one topic, group or transactional id form a series. A series meets a fault with its
+//! first or second request, and soon all other kinds, because most tests are short. Later the gaps grow, so that a long
+//! test is not slowed down much. The choice depends on the seed and on the order of requests, but not on time or on
+//! names.
 
 use crate::faults::{Action, Fault, Target};
 use ottla_types::ErrorCode::{
@@ -21,7 +22,8 @@ const DELAY: Fault = Fault::before(Action::Delay(Duration::from_millis(100)));
 const EVICT: Fault = Fault::before(Action::Evict);
 const LOADING: Fault = Fault::error(CoordinatorLoadInProgress);
 
-/// The faults of each API. Administration has none, because many clients do not retry it, and tests use it to set things up.
+/// The faults of each API. Administration has none, because many clients do not retry it, and tests use it to set
+/// things up.
 const FAULTS: &[(&str, &[Fault])] = &[
     (
         "Produce",
@@ -128,8 +130,9 @@ impl Chaos {
         series.turn += 1;
         let faults = FAULTS[place].1;
         let mut fault = faults[(series.turn % faults.len() as u64) as usize];
-        // librdkafka 2.16 does not survive the others in a transaction. After a disconnect, `send_offsets_to_transaction` may hang.
-        // And if it aborts before it has retried a batch that was written, it uses that sequence number again.
+        // librdkafka 2.16 does not survive the others in a transaction. After a disconnect,
+        // `send_offsets_to_transaction` may hang. And if it aborts before it has retried a batch that was written, it
+        // uses that sequence number again.
         if api == "Produce" && target.is_some_and(|target| target.transactional_id.is_some()) {
             fault = Fault::error(NotLeaderOrFollower);
         }

@@ -1,8 +1,8 @@
 //! Injects faults into the requests of clients, and keeps a journal of these requests.
 //!
 //! Begin with `Faults::intercept`. It decodes a request (`request.rs`, with the table in `apis.rs`), asks the rules
-//! (`rules.rs`) and then chaos (`chaos.rs`) for a fault, and carries that out around the node's own handler. All nodes of
-//! a cluster share one `Faults`, so a rule that applies once does so on any broker.
+//! (`rules.rs`) and then chaos (`chaos.rs`) for a fault, and carries that out around the node's own handler. All nodes
+//! of a cluster share one `Faults`, so a rule that applies once does so on any broker.
 
 mod apis;
 mod chaos;
@@ -295,7 +295,8 @@ impl Exchange {
         }
     }
 
-    /// `answer` is set if the node has handled the request already. A hit counts once the effect is there, if there is to be one.
+    /// `answer` is set if the node has handled the request already. A hit counts once the effect is there, if there is
+    /// to be one.
     async fn carry_out(&self, Chosen(fault, active): Chosen, mut answer: Option<Answer>) -> Answer {
         if fault.when == When::After && answer.is_none() {
             answer = Some(self.pass_on().await);

@@ -60,7 +60,8 @@ pub trait Faultable: Request + Clone {
     /// Puts an error on one target in the response, in place of what that says about it.
     fn fail(&self, response: &mut Self::Answer, target: &Target, error: ErrorCode, version: i16);
 
-    /// Changes the request so that it has no effect on the targets that get an error. Returns whether the node must still see it.
+    /// Changes the request so that it has no effect on the targets that get an error. Returns whether the node must
+    /// still see it.
     fn spare(&mut self, is_hit: Filter<'_>, _: ErrorCode) -> bool {
         let mut has_others = false;
         self.remove(&mut |target| {
@@ -94,7 +95,8 @@ pub trait ClientRequest: Send + Sync {
     fn targets(&mut self) -> Vec<Target>;
     fn session_targets(&self, node: &NodeAccess) -> Option<Vec<Target>>;
     fn member(&self) -> Option<(CompactString, CompactString)>;
-    /// Whether its client can recover from a fault. A producer with `acks=0` cannot, and an administrator may not retry.
+    /// Whether its client can recover from a fault. A producer with `acks=0` cannot, and an administrator may not
+    /// retry.
     fn survives_faults(&self) -> bool;
     /// The frame for the node if these targets get an error instead. `None` if nothing is left to do.
     fn without(&self, is_hit: &dyn Fn(Target) -> bool, error: ErrorCode, to: &Intercepted) -> Option<Bytes>;

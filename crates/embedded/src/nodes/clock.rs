@@ -9,10 +9,11 @@ use ottla_types::{NodeId, Timestamp};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// An advance has several steps, because one thing leads to another: a segment is rolled, then compacted, and some time later
-/// its tombstones expire.
+/// An advance has several steps, because one thing leads to another: a segment is rolled, then compacted, and some time
+/// later its tombstones expire.
 const STEPS: i64 = 8;
-/// The times of files may lag by a tick of the kernel. A record that is written after an advance must not seem older than it.
+/// The times of files may lag by a tick of the kernel. A record that is written after an advance must not seem older
+/// than it.
 const FILE_TIME_LAG: Duration = Duration::from_millis(10);
 /// Ten years.
 pub const MAX_ADVANCE_MS: i64 = 3_650 * 86_400_000;

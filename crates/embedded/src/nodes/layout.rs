@@ -198,7 +198,8 @@ fn options(builder: &Builder, log_dir: &Path, mut given: Properties) -> Result<N
     Ok(options)
 }
 
-/// The program only warns of unknown settings, as Kafka does. A library has no place for that, and a test would prove nothing.
+/// The program only warns of unknown settings, as Kafka does. A library has no place for that, and a test would prove
+/// nothing.
 pub fn check_keys(builder: &Builder, members: &[Member]) -> Result<(), Error> {
     let first = members.first().filter(|_| builder.node.is_none());
     let unknown = first

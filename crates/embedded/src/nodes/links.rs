@@ -4,8 +4,8 @@
 //! Connections stay open, as with an unplugged cable: nothing arrives, and what was on its way is delivered after the
 //! repair.
 //!
-//! Each node advertises the port of a proxy (`Proxy`) to the other nodes. The proxy knows the node behind it, and learns
-//! the calling node from the client id in the first request. Clients connect to the brokers directly.
+//! Each node advertises the port of a proxy (`Proxy`) to the other nodes. The proxy knows the node behind it, and
+//! learns the calling node from the client id in the first request. Clients connect to the brokers directly.
 
 use ottla_system as system;
 use ottla_system::{SocketOptions, TcpListener, TcpStream};

@@ -2,7 +2,8 @@
 //!
 //! `layout.rs` configures them, and `member.rs` runs one, on threads or as a process (`process.rs`). `links.rs` is the
 //! network between them, which can be cut, and `http_proxy.rs` the address of the web page or the registry.
-//! `snapshots.rs` replaces their data, `clearing.rs` empties it, and `clock.rs` ages it. `access.rs` sends them requests.
+//! `snapshots.rs` replaces their data, `clearing.rs` empties it, and `clock.rs` ages it. `access.rs` sends them
+//! requests.
 
 mod access;
 mod clearing;
@@ -86,7 +87,8 @@ pub struct Nodes {
     advances: Mutex<ClockAdvances>,
     /// `None` for a node of the program without test controls.
     resets: Option<Arc<ResetMemory>>,
-    /// Held while nodes are started or stopped, or the clock advances. It says whether the cluster has stopped for good.
+    /// Held while nodes are started or stopped, or the clock advances. It says whether the cluster has stopped for
+    /// good.
     changing: tokio::sync::Mutex<bool>,
     ending: watch::Sender<Ending>,
     /// The directory of the data, if that is not kept.
@@ -162,7 +164,8 @@ impl Nodes {
                 lines = listening.lines;
             }
         }
-        // A controller on its own may have to wait for the other voters, which are started only after it has announced itself.
+        // A controller on its own may have to wait for the other voters, which are started only after it has announced
+        // itself.
         for member in self
             .members
             .iter()
@@ -186,8 +189,8 @@ impl Nodes {
         }
     }
 
-    /// Does something to a node. A restart has only begun when this returns: a broker may wait for a dead controller, which
-    /// must be restarted meanwhile.
+    /// Does something to a node. A restart has only begun when this returns: a broker may wait for a dead controller,
+    /// which must be restarted meanwhile.
     pub async fn act(&self, id: NodeId, action: NodeAction) -> Result<(), Error> {
         let member = self.member(id)?;
         let _changing = self.change().await?;

@@ -1,7 +1,7 @@
 //! Reset, snapshots and fixtures. Each stops the nodes, replaces or copies their log dirs, and starts them again.
 //!
-//! A snapshot is a directory with a copy of each log dir, named `NODE-NUMBER`, and the file `fixture.properties`. A fixture
-//! is a snapshot in a directory of the user. The files are real copies, because nodes change them in place.
+//! A snapshot is a directory with a copy of each log dir, named `NODE-NUMBER`, and the file `fixture.properties`. A
+//! fixture is a snapshot in a directory of the user. The files are real copies, because nodes change them in place.
 
 use crate::builder::parse_topic;
 use crate::error::Error;
@@ -162,8 +162,8 @@ impl Nodes {
         found.ok_or_else(|| Error::NotFound(format!("There is no snapshot {name}")))
     }
 
-    /// Waits until all replicas are in sync again, and lets the preferred ones lead. If a partition does not recover, the others
-    /// can still be used.
+    /// Waits until all replicas are in sync again, and lets the preferred ones lead. If a partition does not recover,
+    /// the others can still be used.
     pub(super) async fn settle(&self) {
         let all = |is_settled: fn(&Partition) -> bool| {
             move |image: &Image| {
@@ -317,8 +317,8 @@ async fn blocking(work: impl FnOnce() -> io::Result<()> + Send + 'static) -> io:
     system::spawn_blocking(work).await?
 }
 
-/// Copies the files with their times, which tell the advances that they have seen. None is after `latest`, although git gives
-/// them the time of the checkout. The copies can be written to, even if the fixture cannot.
+/// Copies the files with their times, which tell the advances that they have seen. None is after `latest`, although git
+/// gives them the time of the checkout. The copies can be written to, even if the fixture cannot.
 fn copy(from: &Path, to: &Path, latest: Option<SystemTime>) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {

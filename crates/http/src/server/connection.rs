@@ -136,7 +136,8 @@ impl Connection<'_> {
             .map_err(io::Error::other)
     }
 
-    /// Replaces a reservation by one for a body of this size. It does not wait, because others may never give theirs back.
+    /// Replaces a reservation by one for a body of this size. It does not wait, because others may never give theirs
+    /// back.
     fn reserve(&self, size: usize, memory: &mut Reservation) -> Result<(), Refusal> {
         let counted = u32::try_from(size.saturating_sub(FREE_BODY_BYTES)).or(Err(NO_MEMORY))?;
         *memory = None;

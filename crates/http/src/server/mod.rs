@@ -33,8 +33,8 @@ const MAX_SILENT: u64 = 1_024;
 const MAX_CONNECTIONS: usize = 64;
 /// The usual time limit for a whole request and its response.
 pub const TIMEOUT: Duration = Duration::from_secs(10);
-/// The usual `Limits::busy_timeout`. A health probe sends its request as soon as it connects, and never waits. So it gets
-/// through among thousands of clients per second.
+/// The usual `Limits::busy_timeout`. A health probe sends its request as soon as it connects, and never waits. So it
+/// gets through among thousands of clients per second.
 const BUSY_REQUEST_TIMEOUT: Duration = Duration::from_millis(10);
 /// Pause after a failed accept, so that a lack of file descriptors does not become a busy loop.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(20);

@@ -96,8 +96,8 @@ pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
     }
 }
 
-/// Translates the flags into properties of Kafka's producer. The size limits are raised to `MAX_BYTES`, so that it is the
-/// broker that decides which records are too large.
+/// Translates the flags into properties of Kafka's producer. The size limits are raised to `MAX_BYTES`, so that it is
+/// the broker that decides which records are too large.
 fn settings(flags: &Flags, keys: &Keys) -> Result<ProducerSettings, ToolExit> {
     let mut connection = to_brokers(keys)?;
     let largest = MAX_BYTES.to_string();

@@ -25,7 +25,8 @@ const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorize
 /// and the broker becomes a cluster of its own.
 pub fn convert_to_kraft(given: &mut Properties) -> Option<String> {
     let had_zookeeper = uses_zookeeper(given);
-    // A broker of a KRaft cluster has no listener for controllers either. Kafka ignores a ZooKeeper key that is left in its file.
+    // A broker of a KRaft cluster has no listener for controllers either. Kafka ignores a ZooKeeper key that is left in
+    // its file.
     let is_only_broker = given.get("process.roles").is_some_and(|roles| roles.trim() == "broker");
     if had_zookeeper && !is_only_broker && !opens_for_controllers(given) {
         // This is a KRaft configuration file, started with options for ZooKeeper. The options win, so drop the file's

@@ -2,8 +2,8 @@
 //! their defaults.
 //!
 //! A broker first checks changes of its own configs, because only it can tell whether it could use them, for example a
-//! new key store. Changes that pass go on to the controller, which stores them. `api_common/alter_configs.rs` puts the results
-//! of both together.
+//! new key store. Changes that pass go on to the controller, which stores them. `api_common/alter_configs.rs` puts the
+//! results of both together.
 
 use crate::api_common::alter_configs::{Verdict, answer_all, check_broker_changes, route_resources, unknown_type};
 use crate::quorum::active_controller::Stopped;

@@ -1,7 +1,7 @@
 //! AlterReplicaLogDirs (key 34, v1–2): moves partitions to other log dirs of this broker (KIP-113).
 //!
-//! The response only says that the move has begun. `background/log_maintenance.rs` then copies the log, and DescribeLogDirs
-//! shows the copy as a future replica until it replaces the log.
+//! The response only says that the move has begun. `background/log_maintenance.rs` then copies the log, and
+//! DescribeLogDirs shows the copy as a future replica until it replaces the log.
 
 use crate::events::admin;
 use crate::services::{Metadata, Partitions};

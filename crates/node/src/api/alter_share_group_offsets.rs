@@ -1,5 +1,5 @@
-//! AlterShareGroupOffsets (key 91, v0): sets the start offsets of a share group without members. All records from there on
-//! are delivered again, with new delivery counts.
+//! AlterShareGroupOffsets (key 91, v0): sets the start offsets of a share group without members. All records from there
+//! on are delivered again, with new delivery counts.
 
 use crate::api_common::auto_topics::image_with;
 use crate::api_common::share_states::change_partitions;
@@ -129,7 +129,8 @@ async fn reset(coordinators: &Coordination, group: &CompactString, offsets: &mut
     let state_epoch = change_partitions(coordinators, group, PartitionsChange::BeginReset(wanted))
         .await?
         .epoch;
-    // The states are flushed. If a power failure took the group's epoch, they would refuse its next reset, or take it for this one.
+    // The states are flushed. If a power failure took the group's epoch, they would refuse its next reset, or take it
+    // for this one.
     if is_switched_on(Rule::FlushShareEpoch) {
         coordinators.groups.flush_if_alone(&coordinators.image(), group).await?;
     }

@@ -1,8 +1,8 @@
 //! CreateTopics (key 19, v2–7): creates topics, either with a number of partitions or with a given assignment of
 //! replicas.
 //!
-//! This file only connects the request to the controller, through `ControllerRequest`. The controller checks the topics and
-//! places their replicas. Each broker creates its logs when it sees the new records in the metadata.
+//! This file only connects the request to the controller, through `ControllerRequest`. The controller checks the topics
+//! and places their replicas. Each broker creates its logs when it sees the new records in the metadata.
 
 use crate::quorum::active_controller::Stopped;
 use crate::services::{ControllerAccess, ControllerRequest};

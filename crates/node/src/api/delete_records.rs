@@ -99,8 +99,9 @@ fn log_deletions(cx: &Context, deletions: &[Deletion], starts: &[Result<Offset, 
     );
 }
 
-/// Returns a response with the errors so far, and the offset below which each other partition is to be deleted. All high watermarks
-/// are read before the first flush. Otherwise a slow request could delete records that were written after its retry.
+/// Returns a response with the errors so far, and the offset below which each other partition is to be deleted. All
+/// high watermarks are read before the first flush. Otherwise a slow request could delete records that were written
+/// after its retry.
 fn check_all(
     cx: &Context,
     image: &Image,

@@ -20,7 +20,8 @@ use ottla_types::ErrorCode;
 use std::collections::HashSet;
 use tokio::task::yield_now;
 
-/// Maximum number of configs of topics and brokers in one response. It is enough for 60,000 topics, which Kafka's tools ask for at once.
+/// Maximum number of configs of topics and brokers in one response. It is enough for 60,000 topics, which Kafka's tools
+/// ask for at once.
 const MAX_CONFIGS: usize = 2_000_000;
 /// The same if the response includes their documentation.
 const MAX_DOCUMENTED: usize = 500_000;

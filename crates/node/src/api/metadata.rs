@@ -1,8 +1,8 @@
 //! Metadata (key 3, v0–13): brokers, topics, partitions and their leaders. Creates unknown topics if
 //! `auto.create.topics.enable` and the request allow it.
 //!
-//! The response comes from one metadata image of this broker. It lists the unfenced brokers, or else itself, each with its endpoint
-//! for the listener that the client uses, because that is the network in which the client is.
+//! The response comes from one metadata image of this broker. It lists the unfenced brokers, or else itself, each with
+//! its endpoint for the listener that the client uses, because that is the network in which the client is.
 
 use crate::api_common::auto_topics::creatable;
 use crate::services::{ControllerAccess, Metadata};

@@ -413,7 +413,8 @@ pub(crate) fn is_produce(frame: &[u8]) -> bool {
 /// Whether a request holds so much memory, or waits for it, that it should not go on without its client.
 pub(crate) fn holds_much_memory(frame: &[u8]) -> bool {
     match Prefix::read(frame).map(|prefix| prefix.key) {
-        // A broker that gives up a forwarded request sends the next one at once, so they would pile up in the controller.
+        // A broker that gives up a forwarded request sends the next one at once, so they would pile up in the
+        // controller.
         Some(EnvelopeRequest::KEY) => frame.len() > LARGE_FRAME,
         Some(FetchRequest::KEY) => frame.len() > HUGE_FRAME,
         _ => frame.len() > HUGE_FRAME && memory::is_needed(frame),
@@ -424,8 +425,8 @@ pub(crate) fn holds_much_memory(frame: &[u8]) -> bool {
 /// thousand partitions.
 const QUICKLY_DECODED: usize = 256 << 10;
 
-/// The same for any Produce or Fetch request, which is enough for a million partitions. These requests reserve no memory for their
-/// response.
+/// The same for any Produce or Fetch request, which is enough for a million partitions. These requests reserve no
+/// memory for their response.
 const MAX_UNRESERVED_BYTES: usize = 128 << 20;
 
 /// Ordinary clients hardly send larger requests, apart from records. Each can occupy a thread for seconds.
@@ -468,7 +469,8 @@ pub(crate) async fn dispatch(
         // partitions takes long to decode.
         match begin_within(QUICKLY_DECODED, services, peer, frame.clone()) {
             Ok(answering) => {
-                // The frame counts towards `queued.max.request.bytes`, and the fetches of the followers may need that room.
+                // The frame counts towards `queued.max.request.bytes`, and the fetches of the followers may need that
+                // room.
                 drop(frame);
                 return answering.await;
             }
@@ -488,7 +490,8 @@ pub(crate) async fn dispatch(
         let _memory = services.process.request_memory.share(&peer, &frame).await;
         answer_here(&services, &peer, frame).await
     });
-    // Each step may have waited for a thread, while small requests from a new connection of the client have overtaken it.
+    // Each step may have waited for a thread, while small requests from a new connection of the client have overtaken
+    // it.
     let step = move |task: &mut task::Context<'_>| match &is_abandoned {
         Some(is_abandoned) if is_abandoned() => Poll::Ready(Outcome::abandoned()),
         _ => answering.as_mut().poll(task),

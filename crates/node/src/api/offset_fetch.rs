@@ -28,8 +28,8 @@ const FIRST_VERSION_WITH_IDS: i16 = 10;
 /// First version with an error code for the whole response. Older ones report errors only for each partition.
 const FIRST_VERSION_WITH_ERROR: i16 = 2;
 
-/// A small request for several groups may collect most of the state of their coordinators. So only a few responses at a time may
-/// grow beyond this size.
+/// A small request for several groups may collect most of the state of their coordinators. So only a few responses at a
+/// time may grow beyond this size.
 const LARGE_RESPONSE: usize = 1 << 20;
 
 pub async fn handle(

@@ -376,8 +376,8 @@ impl Appender<'_> {
         }
     }
 
-    /// The response for one partition. Once the response names many invalid records, each further batch names only its first,
-    /// because a small compressed batch can have thousands.
+    /// The response for one partition. Once the response names many invalid records, each further batch names only its
+    /// first, because a small compressed batch can have thousands.
     fn answer(&mut self, index: i32, mut appended: Result<Appended, Refusal>) -> PartitionProduceResponse {
         if let Err(refusal) = &mut appended {
             refusal

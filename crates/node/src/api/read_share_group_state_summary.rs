@@ -1,5 +1,5 @@
-//! ReadShareGroupStateSummary (key 87, v0–1): a group coordinator reads the start offsets of share partitions, to describe
-//! them.
+//! ReadShareGroupStateSummary (key 87, v0–1): a group coordinator reads the start offsets of share partitions, to
+//! describe them.
 
 use crate::api_common::share_states::StateRequest;
 use crate::services::Coordination;

@@ -1,5 +1,5 @@
-//! ShareAcknowledge (key 79, v1–2): accepts, releases or rejects records that a member of a share group has acquired, or
-//! renews their locks. The response comes once that is stored in the share coordinator.
+//! ShareAcknowledge (key 79, v1–2): accepts, releases or rejects records that a member of a share group has acquired,
+//! or renews their locks. The response comes once that is stored in the share coordinator.
 
 use crate::api_common::leaders::Leaders;
 use crate::api_common::share_consumers::{ShareConsumer, acknowledgements, by_topic, check_member, leader_hint};

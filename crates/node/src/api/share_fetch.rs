@@ -1,7 +1,7 @@
 //! ShareFetch (key 78, v1–2): acknowledges records that a member of a share group has processed, and acquires new ones.
 //!
-//! The acknowledgements are applied first, which makes room for new records. They are stored while the fetch goes on, and
-//! the response waits for both.
+//! The acknowledgements are applied first, which makes room for new records. They are stored while the fetch goes on,
+//! and the response waits for both.
 
 use crate::api_common::leaders::Leaders;
 use crate::api_common::share_consumers::{

@@ -1,7 +1,7 @@
 //! ShareGroupHeartbeat (key 76, v1): join, stay in or leave a share group (KIP-932).
 //!
-//! A partition is assigned only once its state exists in the share coordinator. So a heartbeat that brings new partitions
-//! starts a task that creates their states, and a later heartbeat gets them.
+//! A partition is assigned only once its state exists in the share coordinator. So a heartbeat that brings new
+//! partitions starts a task that creates their states, and a later heartbeat gets them.
 
 use crate::api_common::auto_topics::image_with;
 use crate::api_common::share_consumers::check_member;

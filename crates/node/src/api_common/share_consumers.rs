@@ -23,8 +23,8 @@ pub type Acknowledgements = BTreeMap<PartitionKey, Result<Vec<Acknowledgement>, 
 pub const MAX_PARTITIONS: usize = 50_000;
 pub const MAX_ACKNOWLEDGE_TYPES: usize = 1_000_000;
 
-/// Reads the acknowledgements of a ShareFetch or ShareAcknowledge, whose fields have the same names. Fails if the request
-/// exceeds the limits above.
+/// Reads the acknowledgements of a ShareFetch or ShareAcknowledge, whose fields have the same names. Fails if the
+/// request exceeds the limits above.
 macro_rules! acknowledgements {
     ($request:ident) => {{
         use $crate::api_common::share_consumers::{Acknowledgements, MAX_ACKNOWLEDGE_TYPES, MAX_PARTITIONS};
@@ -112,7 +112,8 @@ impl<'a> ShareConsumer<'a> {
         Ok(ShareKey::new(&self.key.group, topic_id, partition))
     }
 
-    /// Applies the acknowledgements at once. The future resolves when they are stored, with the result for each partition.
+    /// Applies the acknowledgements at once. The future resolves when they are stored, with the result for each
+    /// partition.
     pub fn acknowledge(
         &mut self,
         sharing: &SharePartitionManager,

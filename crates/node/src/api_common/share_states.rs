@@ -13,7 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// If one state takes longer to delete, this broker may be cut off, and may no longer coordinate the group when the network is back.
+/// If one state takes longer to delete, this broker may be cut off, and may no longer coordinate the group when the
+/// network is back.
 const MAX_DELETION_TIME: Duration = Duration::from_secs(3);
 
 /// A request of another broker to the share coordinators on this one.
@@ -70,7 +71,8 @@ pub async fn change_partitions(
     coordinators.of_group(group, command, only!(SharePartitions)).await?
 }
 
-/// Deletes the states of an empty share group in these topics, or in all. Returns the result for each topic that had states.
+/// Deletes the states of an empty share group in these topics, or in all. Returns the result for each topic that had
+/// states.
 pub async fn delete_states(
     coordinators: &Coordination,
     group: &CompactString,

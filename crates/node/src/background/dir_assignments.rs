@@ -137,7 +137,8 @@ async fn report_all(
         };
         let telling = async {
             report_dirs(replica_manager, broker_epoch, channel, some).await;
-            // Kafka's controller holds the election by the log dirs that it knew before the report, so that takes a second one.
+            // Kafka's controller holds the election by the log dirs that it knew before the report, so that takes a
+            // second one.
             let may_lead = without_leader(&published.image(), some);
             if !may_lead.is_empty() {
                 report_dirs(replica_manager, broker_epoch, channel, &may_lead).await;

@@ -1,7 +1,8 @@
 //! Notices a disk that was mounted over a log dir, and one that has died while nothing is written to it.
 //!
-//! The replicas on a dead disk would stay in sync, and could be elected or be the only ones that a reassignment keeps. Kafka notices such a disk
-//! because it always writes the high watermarks. Here, unchanged checkpoints are not written, so that an idle disk may sleep.
+//! The replicas on a dead disk would stay in sync, and could be elected or be the only ones that a reassignment keeps.
+//! Kafka notices such a disk because it always writes the high watermarks. Here, unchanged checkpoints are not written,
+//! so that an idle disk may sleep.
 
 use crate::replication::replica_manager::ReplicaManager;
 use ottla_config::BrokerConfig;

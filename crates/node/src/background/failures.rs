@@ -15,8 +15,8 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 use tracing::error;
 
-/// Runs until it is dropped. If the log dir `metadata` fails, the node ends. `cut_off` is notified if the controller could
-/// not be told of a failure within `time_limit`.
+/// Runs until it is dropped. If the log dir `metadata` fails, the node ends. `cut_off` is notified if the controller
+/// could not be told of a failure within `time_limit`.
 ///
 /// This task does nothing else, because the others that work on logs may hang on the same disk.
 pub async fn run(
@@ -55,7 +55,8 @@ pub async fn run(
     }
 }
 
-/// Why the node cannot go on with the log dirs that are online, if it cannot. `metadata` is the dir with the metadata log.
+/// Why the node cannot go on with the log dirs that are online, if it cannot. `metadata` is the dir with the metadata
+/// log.
 pub fn reason_to_end(dirs: &LogDirs, metadata: &Path) -> Option<&'static str> {
     if !dirs.dirs().iter().any(|dir| dir.is_online()) {
         return Some("all log dirs are offline: nothing is left to serve");

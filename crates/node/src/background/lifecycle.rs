@@ -313,8 +313,8 @@ impl HeartbeatTask {
     }
 
     /// Registers again if an administrator has unregistered this broker while it runs. If only the response to a
-    /// registration was lost, the metadata shows the broker epoch. If another process has taken over the node id, this one must
-    /// not take it back, because its logs are outdated.
+    /// registration was lost, the metadata shows the broker epoch. If another process has taken over the node id, this
+    /// one must not take it back, because its logs are outdated.
     async fn look_up_registration(&self) {
         let image = self.published.image();
         let known = image.broker(self.registration.broker_id);
@@ -351,7 +351,8 @@ impl HeartbeatTask {
         let starting = *self.state.borrow() == BrokerState::Starting;
         // Read before the image, so that the image is at least as new as the controller believes.
         let applied = self.published.applied();
-        // If one heartbeat reports a failed log dir and asks to be unfenced, Kafka's controller elects the replicas in that dir.
+        // If one heartbeat reports a failed log dir and asks to be unfenced, Kafka's controller elects the replicas in
+        // that dir.
         let image = self.published.image();
         let fenced = image.broker(self.registration.broker_id).filter(|own| own.fenced);
         let has_failed_dir =

@@ -94,8 +94,9 @@ pub async fn run<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static>(
 }
 
 impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> Cleaners<C> {
-    /// Waits for `pause`, and returns the records that may be compacted. A broker that is cut off from the controllers goes on fetching,
-    /// but would not learn that compaction was turned off. So it has to know all configs that are older than these records.
+    /// Waits for `pause`, and returns the records that may be compacted. A broker that is cut off from the controllers
+    /// goes on fetching, but would not learn that compaction was turned off. So it has to know all configs that are
+    /// older than these records.
     async fn confirm(&self, metadata: &CurrentMetadata, pause: Duration) -> Cleanable {
         sleep(pause).await;
         let dirs = self.replica_manager.dirs.clone();
@@ -168,7 +169,8 @@ impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> Cleaners<C> {
 }
 
 impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> CleanerThrottle for Cleaners<C> {
-    /// Pauses the cleaner's thread as long as the rate limit demands, or until that is changed. Returns `false` if the broker is stopping.
+    /// Pauses the cleaner's thread as long as the rate limit demands, or until that is changed. Returns `false` if the
+    /// broker is stopping.
     fn moved(&self, bytes: u64) -> bool {
         let current_rate = || (self.config)().log_cleaner_io_max_bytes_per_second();
         let rate = current_rate();

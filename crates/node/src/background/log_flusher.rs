@@ -1,7 +1,7 @@
 //! Flushes segments soon after they are full, and logs whose `flush.ms` has passed.
 //!
-//! Each log dir has a task for each, because flushing a large segment takes seconds and nothing else should wait for it. Neither
-//! should a flush wait for moves or retention.
+//! Each log dir has a task for each, because flushing a large segment takes seconds and nothing else should wait for
+//! it. Neither should a flush wait for moves or retention.
 
 use crate::replication::replica_manager::ReplicaManager;
 use ottla_config::BrokerConfig;
@@ -12,8 +12,8 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-/// Flushes full segments, and writes the new recovery points to the checkpoint. Otherwise recovery after a crash would read
-/// everything that the broker has written since its start.
+/// Flushes full segments, and writes the new recovery points to the checkpoint. Otherwise recovery after a crash would
+/// read everything that the broker has written since its start.
 ///
 /// Runs until `stop` changes.
 pub async fn full_segments(

@@ -1,7 +1,7 @@
 //! Background tasks of a broker: registration, heartbeats, and maintenance of its logs.
 //!
-//! Each file except `throttle` is one task. `lifecycle` is the place to begin. `isr`, `dir_assignments` and `failures` report
-//! to the controller. `log_maintenance`, `log_flusher`, `log_cleaner`, `disk_probe`, `disk_space`, `writeback`,
+//! Each file except `throttle` is one task. `lifecycle` is the place to begin. `isr`, `dir_assignments` and `failures`
+//! report to the controller. `log_maintenance`, `log_flusher`, `log_cleaner`, `disk_probe`, `disk_space`, `writeback`,
 //! `scrubber` and `repair` work on the logs. `broker/background_tasks.rs` starts all of them except `lifecycle`.
 
 pub mod dir_assignments;

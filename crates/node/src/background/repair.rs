@@ -1,6 +1,7 @@
 //! Repairs damaged logs with batches of their other replicas, one log at a time (`log/integrity/repair.rs`).
 //!
-//! Any replica can be the source, whatever its role. One of Kafka's is read as by a consumer, which needs the Read right.
+//! Any replica can be the source, whatever its role. One of Kafka's is read as by a consumer, which needs the Read
+//! right.
 
 use crate::quorum::observer::Published;
 use crate::replication::fetch_tags::repair_request;
@@ -181,8 +182,8 @@ impl<'a> Attempt<'a> {
         Ok(())
     }
 
-    /// Moves the log start offset past records that all replicas lack. That is what an operator means who deletes the oldest
-    /// segments everywhere, as is usual with Kafka if the disks are full.
+    /// Moves the log start offset past records that all replicas lack. That is what an operator means who deletes the
+    /// oldest segments everywhere, as is usual with Kafka if the disks are full.
     async fn drop_deleted_beginning(&mut self, others: &[NodeId]) -> io::Result<()> {
         let Some(mut lost) = may_take_long(|| self.log.deleted_beginning()) else {
             return Ok(());
@@ -205,7 +206,8 @@ impl<'a> Attempt<'a> {
         Ok(())
     }
 
-    /// Up to where another replica confirms that it lacks these offsets. `None` if it has the first one, or does not tell.
+    /// Up to where another replica confirms that it lacks these offsets. `None` if it has the first one, or does not
+    /// tell.
     async fn lacks_until(&mut self, other: NodeId, offsets: Range<Offset>) -> Option<Offset> {
         // Kafka does not name its log start offset with this error, so the last offset is tried, too.
         for offset in [offsets.start, offsets.end - 1] {
@@ -275,8 +277,8 @@ impl<'a> Attempt<'a> {
         may_take_long(|| repair.finish())
     }
 
-    /// Whether the start has missed records that the leader has only in remote storage. A repair would download any number
-    /// of them only to delete them again, and could not find them without the right leader epochs.
+    /// Whether the start has missed records that the leader has only in remote storage. A repair would download any
+    /// number of them only to delete them again, and could not find them without the right leader epochs.
     fn misses_remote_records(&self) -> bool {
         let known = self.image.partition(self.partition.topic_id, self.partition.index);
         let answer = known.and_then(|known| self.errors.get(&known.leader));
@@ -293,7 +295,8 @@ impl<'a> Attempt<'a> {
         result
     }
 
-    /// Rebuilds the segments of a compacted log up to `until` from one other replica. Own batches may fill the last one.
+    /// Rebuilds the segments of a compacted log up to `until` from one other replica. Own batches may fill the last
+    /// one.
     async fn copy_from(&mut self, other: NodeId, until: Offset) -> io::Result<()> {
         let offsets = self.log.local_start()..until;
         for needed in [

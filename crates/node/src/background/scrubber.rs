@@ -1,8 +1,8 @@
 //! Reads the logs slowly and at intervals, so that damage is repaired while other replicas still have the records.
 //! The first round after a start leaves out the logs that have no other replica.
 //!
-//! A start does not read most flushed segments, and clients rarely read from a follower. Without this task, a damaged follower
-//! would count as in sync until it leads, and by then it may be the only replica left.
+//! A start does not read most flushed segments, and clients rarely read from a follower. Without this task, a damaged
+//! follower would count as in sync until it leads, and by then it may be the only replica left.
 
 use crate::quorum::observer::Published;
 use crate::replication::replica_manager::ReplicaManager;

@@ -18,7 +18,8 @@ pub struct Throttle {
 }
 
 impl Throttle {
-    /// Returns how long to pause after transferring `bytes` more. Bytes that were transferred under another rate are forgotten.
+    /// Returns how long to pause after transferring `bytes` more. Bytes that were transferred under another rate are
+    /// forgotten.
     pub fn moved(&mut self, bytes: u64, bytes_per_second: f64, now: Duration) -> Duration {
         if self.bytes_per_second.to_bits() != bytes_per_second.to_bits() {
             (self.paid_at, self.bytes_per_second) = (Duration::ZERO, bytes_per_second);

@@ -74,8 +74,8 @@ impl NodeAccess {
             .ok()
     }
 
-    /// Leaves the group in the name of a member, which learns of that as it would after its session timeout. Each request works
-    /// only for some types of groups.
+    /// Leaves the group in the name of a member, which learns of that as it would after its session timeout. Each
+    /// request works only for some types of groups.
     pub async fn evict(&self, group_id: CompactString, member_id: CompactString) -> bool {
         fn is_done(response: Option<impl Message>) -> bool {
             response.is_some_and(|response| response.first_error().is_none())

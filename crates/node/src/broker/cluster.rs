@@ -250,8 +250,8 @@ fn is_only_voter(opened: &Opened, config: &BrokerConfig) -> bool {
     voters(opened, config) == [config.node_id] && !opened.outline.is_fetched_again()
 }
 
-/// Adds the safe way back. If the operator only deleted the log, one of several controllers would vote as if it had never
-/// had the records, and a lone one would forget all topics.
+/// Adds the safe way back. If the operator only deleted the log, one of several controllers would vote as if it had
+/// never had the records, and a lone one would forget all topics.
 fn with_advice(error: &StoreError, is_one_of_several: bool) -> String {
     if !error.is_damage() {
         error.to_string()

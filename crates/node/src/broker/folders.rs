@@ -129,8 +129,8 @@ impl Folders {
     }
 }
 
-/// Fails if the metadata log is in another log dir than the configuration says, for example because `log.dirs` has a new
-/// order. The node would begin with an empty log, and take all its partitions for strays.
+/// Fails if the metadata log is in another log dir than the configuration says, for example because `log.dirs` has a
+/// new order. The node would begin with an empty log, and take all its partitions for strays.
 fn check_metadata_place(log_dirs: &[PathBuf], metadata: &Path) -> Result<(), NodeError> {
     // A log dir may have several names.
     let real = |dir: &Path| dir.canonicalize().unwrap_or_else(|_| dir.to_owned());

@@ -59,8 +59,8 @@ pub async fn format_if_empty(
         if let Decision::Begin(voters) = decision {
             return Ok(automatic::format(config, None, Some(voters)).map(print_line)?);
         }
-        // The only node with that cluster may have lost its disk since, and begun another one because this node has said
-        // that it is empty. So only answers count that come after this node has stopped saying so.
+        // The only node with that cluster may have lost its disk since, and begun another one because this node has
+        // said that it is empty. So only answers count that come after this node has stopped saying so.
         if let Decision::Join { cluster_id, voters } = inquiry.ask_all(&mut earlier).await {
             return Ok(automatic::format(config, Some(cluster_id), voters).map(print_line)?);
         }

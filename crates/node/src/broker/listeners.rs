@@ -114,7 +114,8 @@ impl ListenerTask {
         }
     }
 
-    /// Has the listeners for clients and other brokers closed, without waiting for that. Those of the controller stay open.
+    /// Has the listeners for clients and other brokers closed, without waiting for that. Those of the controller stay
+    /// open.
     pub async fn close_clients(&self) {
         // An error means that they are closed already.
         let _ = self.clients.send(None).await;

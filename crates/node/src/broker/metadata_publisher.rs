@@ -24,7 +24,8 @@ use tracing::warn;
 /// Interval of progress messages while the logs are opened.
 const PROGRESS: Duration = Duration::from_secs(10);
 
-/// How long a stop waits for changes that are being applied. One disk that hangs must not keep the logs of the others open.
+/// How long a stop waits for changes that are being applied. One disk that hangs must not keep the logs of the others
+/// open.
 const LAST_CHANGES: Duration = Duration::from_secs(20);
 
 /// The task that follows the metadata log.
@@ -75,8 +76,8 @@ impl MetadataPublisher {
         replica_manager.map_err(|_| NodeError::MetadataLog("the metadata log ended before the logs were open".into()))
     }
 
-    /// Stops applying metadata, once the present changes are applied. They may create or delete logs, so they must not go on while
-    /// the logs are closed. The last published image stays readable.
+    /// Stops applying metadata, once the present changes are applied. They may create or delete logs, so they must not
+    /// go on while the logs are closed. The last published image stays readable.
     pub async fn stop(mut self) {
         drop(self.stop);
         if timeout(LAST_CHANGES, &mut self.task).await.is_err() {

@@ -37,8 +37,8 @@ pub struct NodeOptions {
     pub print_line: fn(String),
     /// Ports to use instead of 0, by the name of the listener. That of the web page is `HTTP`.
     pub ports: BTreeMap<String, u16>,
-    /// How long the start waits for a port or a log dir that is in use. If the process starts other programs, each of them keeps
-    /// those of the node's previous run for a moment.
+    /// How long the start waits for a port or a log dir that is in use. If the process starts other programs, each of
+    /// them keeps those of the node's previous run for a moment.
     pub busy_timeout: Duration,
     pub topics: InitialTopics,
     pub advances: ClockAdvances,

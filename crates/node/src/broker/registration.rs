@@ -1,6 +1,7 @@
 //! Registers this node with the controller: as a broker, and as a controller.
 //!
-//! For a broker, this file only builds the request. `background/lifecycle.rs` sends it, and retries until it is accepted.
+//! For a broker, this file only builds the request. `background/lifecycle.rs` sends it, and retries until it is
+//! accepted.
 
 use crate::broker::folders::Folders;
 use crate::broker::random;

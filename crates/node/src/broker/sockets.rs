@@ -1,7 +1,7 @@
 //! The sockets of a node. They are opened before anything else, so that a port in use ends the start at once.
 //!
-//! Those of the broker refuse connections until its logs are loaded. A client that knew it as a leader would otherwise wait
-//! in their queue until its request timed out, instead of looking for the new leader.
+//! Those of the broker refuse connections until its logs are loaded. A client that knew it as a leader would otherwise
+//! wait in their queue until its request timed out, instead of looking for the new leader.
 
 use crate::broker::NodeError;
 use crate::session::users;

@@ -152,7 +152,8 @@ impl StallMonitor {
         }
     }
 
-    /// Below `min.insync.replicas` the others could commit nothing, and would not wait for this replica if they crashed.
+    /// Below `min.insync.replicas` the others could commit nothing, and would not wait for this replica if they
+    /// crashed.
     fn may_leave_isr(&self, Suspended { partition, log }: &Suspended, image: &Image) -> bool {
         let known = image.partition(partition.topic_id, partition.index);
         let isr = known.map_or(&[][..], |known| &known.isr);

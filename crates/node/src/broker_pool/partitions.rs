@@ -1,4 +1,5 @@
-//! Reads and writes partitions at their leaders: directly on this broker, and through the inter-broker listener on others.
+//! Reads and writes partitions at their leaders: directly on this broker, and through the inter-broker listener on
+//! others.
 
 use crate::broker_pool::{BrokerPool, User};
 use crate::replication::partition::{FetchIsolation, Partition};

@@ -31,8 +31,8 @@ use tracing::warn;
 /// The pauses before transactions are checked again that may still end normally.
 const BACKOFF: Backoff = Backoff::from_millis(100, 10_000);
 
-/// Maximum time for which the coordinators refuse producers until all open transactions were checked. These transactions
-/// themselves stay held in their partitions for as long as it takes.
+/// Maximum time for which the coordinators refuse producers until all open transactions were checked. These
+/// transactions themselves stay held in their partitions for as long as it takes.
 const MAX_HOLD: Duration = Duration::from_secs(30);
 
 /// What the check for hanging transactions needs.
@@ -178,8 +178,8 @@ impl Hanging {
         waiting
     }
 
-    /// The partition and the producer of a transaction, unless it has ended. If the producer has written something since
-    /// the start, the transaction is alive, and needs no check either.
+    /// The partition and the producer of a transaction, unless it has ended. If the producer has written something
+    /// since the start, the transaction is alive, and needs no check either.
     fn unchanged(&self, open: &Open) -> Option<(Arc<Partition>, ActiveProducer)> {
         let partition = self.replicas.get(open.topic_id, open.index)?;
         let producer = partition.log().producer(open.producer_id)?;
@@ -273,8 +273,8 @@ impl Hanging {
             Err(ErrorCode::NotCoordinator) if partition.role().leads => return CheckOutcome::TooEarly,
             Err(_) => return CheckOutcome::Pending,
         }
-        // After another power failure, the coordinator may have moved on too far to tell the outcome again. If the flush fails, the
-        // log goes offline.
+        // After another power failure, the coordinator may have moved on too far to tell the outcome again. If the
+        // flush fails, the log goes offline.
         let log = partition.log();
         let _ = may_take_long(|| log.flush(log.end_offset(), self.clock.now()));
         warn!(

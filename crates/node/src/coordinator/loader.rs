@@ -1,8 +1,8 @@
 //! Reads a partition of an internal topic from beginning to end, to rebuild the state of its coordinator.
 //!
-//! If the log is damaged and another replica is in sync, that one takes over. A leader that is alone waits until all have had time to join.
-//! Otherwise records that cannot be read are skipped and logged, so that one bad record does not make the whole partition
-//! unavailable.
+//! If the log is damaged and another replica is in sync, that one takes over. A leader that is alone waits until all
+//! have had time to join. Otherwise records that cannot be read are skipped and logged, so that one bad record does not
+//! make the whole partition unavailable.
 
 use crate::replication::partition::Partition;
 use bytes::Bytes;
@@ -93,8 +93,9 @@ fn replay<R: Written>(
         match read.and_then(|slice| Ok((slice.bytes()?, slice))) {
             Ok((bytes, slice)) => {
                 if slice.first_offset > next {
-                    // Nothing may be left of an ABORT marker. A committed transaction ends with its marker, which compaction keeps.
-                    // Most gaps come from compaction, so an index that cannot be read must not stop the replay.
+                    // Nothing may be left of an ABORT marker. A committed transaction ends with its marker, which
+                    // compaction keeps. Most gaps come from compaction, so an index that cannot be read must not stop
+                    // the replay.
                     open.retain(|&producer, &mut first| {
                         let is_aborted =
                             matches!(outcome(&log, (producer, first), slice.first_offset), Ok(Some(false)));
@@ -164,8 +165,8 @@ fn skip_damage(partition: &Partition, log: &Log, offset: Offset) -> Result<Offse
     ))
 }
 
-/// Whether the producer's transaction with a record at `offset` was committed. `None` if it is still open, or if it is aborted by
-/// a marker at `readable_from` or later.
+/// Whether the producer's transaction with a record at `offset` was committed. `None` if it is still open, or if it is
+/// aborted by a marker at `readable_from` or later.
 fn outcome(log: &Log, (producer, offset): (ProducerId, Offset), readable_from: Offset) -> io::Result<Option<bool>> {
     let aborted = log.segments().aborted_transactions(offset, offset + 1)?;
     if let Some(aborted) = aborted.iter().find(|aborted| aborted.producer_id == producer) {

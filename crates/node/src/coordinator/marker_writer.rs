@@ -20,7 +20,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout_at;
 
-/// No marker of a request is written later than this. It is short, because a coordinator repeats its request at once if the connection breaks.
+/// No marker of a request is written later than this. It is short, because a coordinator repeats its request at once if
+/// the connection breaks.
 const HELD_UP: Duration = Duration::from_secs(1);
 
 /// Writes transaction markers on this broker.

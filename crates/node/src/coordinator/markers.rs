@@ -214,8 +214,8 @@ impl Markers {
         Done::MarkersWritten(partition, written, answer.map(drop))
     }
 
-    /// Like `report_written`, after a pause. For a coordinator that could not write, because its partition had too few in-sync
-    /// replicas.
+    /// Like `report_written`, after a pause. For a coordinator that could not write, because its partition had too few
+    /// in-sync replicas.
     async fn report_written_later(self: Arc<Self>, partition: PartitionId, written: Arc<[MarkersWritten]>) -> Done {
         sleep(AGAIN).await;
         self.report_written(partition, written).await

@@ -4,8 +4,8 @@
 //! records and holds back the replies until these are committed. `shard` has the state of one partition, `loader`
 //! loads it, and `topic` maps names to partitions.
 //!
-//! Handlers use `groups`, `shares` and `transactions`. The other files carry transactions across brokers: `txn_verification` at their
-//! beginning, and `markers`, `marker_writer` and `hanging` at their end.
+//! Handlers use `groups`, `shares` and `transactions`. The other files carry transactions across brokers:
+//! `txn_verification` at their beginning, and `markers`, `marker_writer` and `hanging` at their end.
 
 pub(crate) mod groups;
 pub(crate) mod hanging;

@@ -8,9 +8,11 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-/// How long a request waits while another one fetches a block. If the controller hangs, the requests would otherwise pile up.
+/// How long a request waits while another one fetches a block. If the controller hangs, the requests would otherwise
+/// pile up.
 const MAX_WAIT: Duration = Duration::from_secs(1);
-/// Maximum number of blocks that one request fetches. It needs more than one if clients have used ids that they were not given.
+/// Maximum number of blocks that one request fetches. It needs more than one if clients have used ids that they were
+/// not given.
 const MAX_BLOCKS: usize = 500;
 
 /// The unused rest of the current block of producer ids.
@@ -18,14 +20,15 @@ const MAX_BLOCKS: usize = 500;
 pub struct ProducerIds {
     /// The lock is held while the next block is fetched, so that only one request goes to the controller.
     left: Mutex<Range<ProducerId>>,
-    /// Ids from the first block on that logs already know. A controller that has lost metadata hands them out again, and the
-    /// first batch of the new producer would count as a duplicate.
+    /// Ids from the first block on that logs already know. A controller that has lost metadata hands them out again,
+    /// and the first batch of the new producer would count as a duplicate.
     in_use: OnceLock<HashSet<ProducerId>>,
 }
 
 impl ProducerIds {
     /// Returns an unused producer id. When the current block is used up, `fetch` asks the controller for another one;
-    /// concurrent callers wait for the same block. `known` lists the producers in this broker's logs, and is called only once.
+    /// concurrent callers wait for the same block. `known` lists the producers in this broker's logs, and is called
+    /// only once.
     pub async fn next<F>(
         &self,
         mut fetch: impl FnMut() -> F,

@@ -7,8 +7,8 @@
 //! The lock of a coordinator is held briefly: expired timers are handled in short steps, and expensive work runs as a
 //! background task.
 //!
-//! A command takes this way: `run` locks the coordinator, `execute` lets it decide, `write` adds the records to the open
-//! batch and applies them, `close` appends the batch, and `watch_commits` sends the replies.
+//! A command takes this way: `run` locks the coordinator, `execute` lets it decide, `write` adds the records to the
+//! open batch and applies them, `close` appends the batch, and `watch_commits` sends the replies.
 
 use crate::coordinator::loader;
 use crate::coordinator::shard::{Part, Shard, State, Unclosed};
@@ -106,7 +106,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         self.run_in(shard, command).await
     }
 
-    /// Like `run`, but also returns the leader epoch of the coordinator that has replied. There may be a newer one by then.
+    /// Like `run`, but also returns the leader epoch of the coordinator that has replied. There may be a newer one by
+    /// then.
     pub async fn run_with_epoch(
         self: &Arc<Self>,
         partition: PartitionId,
@@ -133,7 +134,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
             let decide = |machine: &mut M, world: &M::World| machine.decide(world, ticket, command);
             let begins = self.execute(&shard, &mut state, decide)?;
             if !can_commit {
-                // The wait would be in vain. Other brokers send one request at a time, so it would delay other partitions, too.
+                // The wait would be in vain. Other brokers send one request at a time, so it would delay other
+                // partitions, too.
                 state.refuse_uncommitted(ErrorCode::CoordinatorNotAvailable);
             }
             (answer, begins)
@@ -186,7 +188,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         }
     }
 
-    /// Like `run_all`, without waiting for the replies. A coordinator that waits for its followers does not delay the others.
+    /// Like `run_all`, without waiting for the replies. A coordinator that waits for its followers does not delay the
+    /// others.
     pub(crate) fn submit_to_all(self: &Arc<Self>, mut command: impl FnMut() -> M::Command) {
         for partition in self.partitions() {
             let this = self.clone();

@@ -51,8 +51,8 @@ impl ShareCoordinators {
         self.topic.partition_of(image, &key.to_string())
     }
 
-    /// Runs an operation, and returns its result once it is committed. Fails with NOT_COORDINATOR if this broker does not
-    /// lead the partition that holds the state.
+    /// Runs an operation, and returns its result once it is committed. Fails with NOT_COORDINATOR if this broker does
+    /// not lead the partition that holds the state.
     pub async fn run(
         &self,
         image: &Image,
@@ -66,7 +66,8 @@ impl ShareCoordinators {
         let Reply::State(result) = self.topic.coordinators.run(index, command).await? else {
             return Err(ErrorCode::UnknownServerError.into());
         };
-        // A group never creates a state twice. If a power failure took it, the share partition could not be read any more.
+        // A group never creates a state twice. If a power failure took it, the share partition could not be read any
+        // more.
         if initializes && result.is_ok() {
             self.topic.flush_if_alone(image, index).await?;
         }

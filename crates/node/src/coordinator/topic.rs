@@ -127,8 +127,9 @@ impl<M: Machine<Record: Written>> Topic<M> {
         self.coordinators.run(partition, command).await
     }
 
-    /// Fails if this broker is still applying metadata that replaces this coordinator. Commands are checked against that metadata.
-    /// So they could name a topic that the next coordinator does not know yet, and takes for a deleted one.
+    /// Fails if this broker is still applying metadata that replaces this coordinator. Commands are checked against
+    /// that metadata. So they could name a topic that the next coordinator does not know yet, and takes for a deleted
+    /// one.
     pub(super) fn check_not_replaced(&self, index: PartitionId) -> Result<(), ErrorCode> {
         let newest = self.published.newest();
         let known = newest.topic(self.name).and_then(|topic| topic.partition(index));

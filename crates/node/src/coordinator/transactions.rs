@@ -75,18 +75,20 @@ impl TransactionCoordinators {
         self.topic.node_id
     }
 
-    /// While this is set, `run` and `ask` fail with COORDINATOR_LOAD_IN_PROGRESS. `expected_outcome` still works, because the check
-    /// for hanging transactions needs it.
+    /// While this is set, `run` and `ask` fail with COORDINATOR_LOAD_IN_PROGRESS. `expected_outcome` still works,
+    /// because the check for hanging transactions needs it.
     pub(super) fn hold_back(&self, holds_back: bool) {
         self.holds_back.store(holds_back, Ordering::Release);
     }
 
-    /// Call this once `expected_outcome` is not needed any more. Coordinators that are loaded from now on save the memory for it.
+    /// Call this once `expected_outcome` is not needed any more. Coordinators that are loaded from now on save the
+    /// memory for it.
     pub(super) fn skip_endings(&self) {
         self.needs_endings.store(false, Ordering::Release);
     }
 
-    /// Like `skip_endings`, but also frees that memory in the present coordinators. Returns `false` if one is still loading.
+    /// Like `skip_endings`, but also frees that memory in the present coordinators. Returns `false` if one is still
+    /// loading.
     pub(super) async fn forget_endings(&self) -> bool {
         self.skip_endings();
         let answers = self.topic.coordinators.run_all(|| Command::ForgetEndings).await;
@@ -119,7 +121,8 @@ impl TransactionCoordinators {
         if self.holds_back.load(Ordering::Acquire) {
             return Err(ErrorCode::CoordinatorLoadInProgress);
         }
-        // A marker with the epoch of a later coordinator would not be fenced, and could end the producer's next transaction.
+        // A marker with the epoch of a later coordinator would not be fenced, and could end the producer's next
+        // transaction.
         self.topic.coordinators.run_with_epoch(partition, command).await
     }
 
@@ -145,8 +148,8 @@ impl TransactionCoordinators {
         let errors = if id.is_empty() {
             Err(ErrorCode::InvalidRequest)
         } else {
-            // Markers are routed by the newest image. If a topic is already deleted there, it would get none, although a new topic
-            // of that name may exist and take the records.
+            // Markers are routed by the newest image. If a topic is already deleted there, it would get none, although
+            // a new topic of that name may exist and take the records.
             let newest = is_switched_on(Rule::CheckNewestImage).then(|| self.published.newest());
             match partition_errors(newest.as_deref().unwrap_or(image), &topics, |_| false) {
                 Some(errors) => Ok(errors),
@@ -252,8 +255,8 @@ impl TransactionCoordinators {
         self.topic.follow(image, changes);
     }
 
-    /// Lets time pass for open transactions, and removes expired transactional ids. A transaction whose timeout is over is
-    /// aborted now, without the `grace_ms` that its timer includes.
+    /// Lets time pass for open transactions, and removes expired transactional ids. A transaction whose timeout is over
+    /// is aborted now, without the `grace_ms` that its timer includes.
     pub async fn advance(&self, by_ms: i64, grace_ms: i64) {
         let left = |timer: &Timer, left: i64| match timer {
             Timer::Timeout(_) if left - by_ms > grace_ms => left - by_ms,

@@ -21,8 +21,8 @@ const FIRST_PAUSE_MS: u64 = 25;
 /// Maximum number of partitions that one request adds to a session, so that they do not delay the others for long.
 const MAX_ADDED: usize = 250;
 
-/// While jobs run, a request waits for a quarter of the latest job's age, within these limits. A partition can return to
-/// the session only with the next request.
+/// While jobs run, a request waits for a quarter of the latest job's age, within these limits. A partition can return
+/// to the session only with the next request.
 const MIN_JOB_WAIT_MS: i64 = 1;
 const MAX_JOB_WAIT_MS: i64 = 50;
 
@@ -216,7 +216,8 @@ impl Followed {
         self.partitions.is_empty()
     }
 
-    /// Logs that must be looked up. Those that have waited longest come first, so that failing ones cannot starve the others.
+    /// Logs that must be looked up. Those that have waited longest come first, so that failing ones cannot starve the
+    /// others.
     pub fn unknown(&self, now: Uptime) -> Vec<(PartitionKey, LeaderEpoch)> {
         let due = self.waiting.iter().take_while(|(due, _)| *due <= now);
         let due = due.filter_map(|(_, key)| Some((*key, self.partitions.get(key)?.leader_epoch)));
@@ -250,8 +251,9 @@ impl Followed {
     /// Stops fetching partitions that are `throttled`, unless they are awaited, until the next call. Returns whether
     /// there are any.
     ///
-    /// On a saturated disk, only the partition goes on that is closest to its end. If all shared the disk, none might gain
-    /// on its leader. Each that joins the ISR makes producers with `acks=all` wait for this disk, which leaves room for the next.
+    /// On a saturated disk, only the partition goes on that is closest to its end. If all shared the disk, none might
+    /// gain on its leader. Each that joins the ISR makes producers with `acks=all` wait for this disk, which leaves
+    /// room for the next.
     pub fn hold_back(&mut self, throttled: Option<impl Fn(&PartitionKey) -> bool>, now: Uptime) -> bool {
         let mut held_back = BTreeSet::new();
         if let Some(throttled) = throttled {
@@ -270,8 +272,9 @@ impl Followed {
         is_throttled
     }
 
-    /// The order in which partitions catch up on a saturated disk: the one that is at it, then those whose disk is not known
-    /// yet, then by their lag. `None` if the partition need not wait for others, for example because its disk keeps up.
+    /// The order in which partitions catch up on a saturated disk: the one that is at it, then those whose disk is not
+    /// known yet, then by their lag. `None` if the partition need not wait for others, for example because its disk
+    /// keeps up.
     fn rank(&self, key: &PartitionKey) -> Option<(bool, bool, Offset)> {
         let one = self.partitions.get(key)?;
         let is_saturated = one.saturated_in == self.saturations;

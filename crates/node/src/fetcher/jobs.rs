@@ -43,7 +43,8 @@ pub struct FollowedLogs {
     pub context: Arc<FetcherContext>,
     pub assignment: Arc<Assignment>,
     pub leader: NodeId,
-    /// Set if a response came too late for its leader epoch. The leader assumes that this replica knows what it has sent.
+    /// Set if a response came too late for its leader epoch. The leader assumes that this replica knows what it has
+    /// sent.
     pub has_missed_response: AtomicBool,
     /// `Fetchers::stop` waits until this is dropped.
     pub _alive: watch::Receiver<()>,
@@ -210,8 +211,8 @@ impl FollowedLogs {
         let act_alone = || {
             let found = self.context.replicas.find_existing(key.0, key.1);
             let partition = found.map_err(|error| Rejection::new(error, "this broker has no log for the partition"))?;
-            // After a change of `num.replica.fetchers`, two fetchers know this log in the same leader epoch. The old one could
-            // remove what the new one has copied. So it checks under the claim that it has not been replaced.
+            // After a change of `num.replica.fetchers`, two fetchers know this log in the same leader epoch. The old
+            // one could remove what the new one has copied. So it checks under the claim that it has not been replaced.
             match partition.fetcher_claim.take() {
                 Some(_claim) if !self.assignment.is_retired.load(Ordering::Acquire) => act(&partition),
                 _ => Err(superseded()),
@@ -258,8 +259,8 @@ impl FollowedLogs {
     }
 }
 
-/// Copies the records of a step, which would keep their whole response in memory. If jobs hold too many already, this one
-/// only prepares the log, and the leader sends the records again. The error is their size.
+/// Copies the records of a step, which would keep their whole response in memory. If jobs hold too many already, this
+/// one only prepares the log, and the leader sends the records again. The error is their size.
 fn keep_records(work: &mut Work, memory: &Arc<Semaphore>) -> Result<Option<OwnedSemaphorePermit>, u32> {
     let Work::Step(Step::Append(fetched)) = work else {
         return Ok(None);

@@ -1,8 +1,8 @@
 //! One fetcher: fetches partitions from one leader, and changes their logs as the responses demand.
 //!
-//! Each round looks up the logs of new partitions, sends one Fetch request, and processes its response. An error or slow
-//! work (`jobs.rs`) pauses only its partition. If the whole request fails, the fetcher pauses and begins a new fetch session.
-//! New partitions wait for the response to the current request (`replication/awaited_followers.rs`).
+//! Each round looks up the logs of new partitions, sends one Fetch request, and processes its response. An error or
+//! slow work (`jobs.rs`) pauses only its partition. If the whole request fails, the fetcher pauses and begins a new
+//! fetch session. New partitions wait for the response to the current request (`replication/awaited_followers.rs`).
 
 use crate::fetcher::followed::{NextAction, RequestedPartition, pause};
 use crate::fetcher::jobs::{FollowedLogs, Jobs};

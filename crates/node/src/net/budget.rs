@@ -11,8 +11,8 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, sleep_until};
 
-/// A client that has not sent its whole request after this time is disconnected if others wait for its share. By default,
-/// clients give up on a request after the same time.
+/// A client that has not sent its whole request after this time is disconnected if others wait for its share. By
+/// default, clients give up on a request after the same time.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The least time for a request that has spent `RECEIVE_TIMEOUT` waiting for its share.
 const GRACE_PERIOD: Duration = Duration::from_secs(2);

@@ -2,8 +2,8 @@
 //!
 //! Kafka mutes a connection while it handles a request, and clients rely on that to read their own writes. There is one
 //! exception: while a Produce request waits for followers, the next Produce request is appended. Responses keep the
-//! order of the requests even then (`pending_responses.rs`). Small responses to requests that arrived together are sent together,
-//! unless one of them has to wait for something.
+//! order of the requests even then (`pending_responses.rs`). Small responses to requests that arrived together are sent
+//! together, unless one of them has to wait for something.
 
 use crate::api;
 use crate::net::budget::{Budget, DefaultBudgets, RequestKind, Share};
@@ -581,8 +581,8 @@ impl Connection {
         has_peer_closed(self.stream.socket())
     }
 
-    /// Resolves once the client has closed the connection. A client that does not wait for its response still gets its request
-    /// carried out, unless that is delayed.
+    /// Resolves once the client has closed the connection. A client that does not wait for its response still gets its
+    /// request carried out, unless that is delayed.
     async fn client_leaves(&self) {
         sleep(UNATTENDED).await;
         while !self.has_client_left() {

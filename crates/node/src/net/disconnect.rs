@@ -53,7 +53,8 @@ impl Departure {
         may_be_late && has_left(socket)
     }
 
-    /// The same for a request that has waited for the threads of large requests. A small commit overtakes it even in a short wait.
+    /// The same for a request that has waited for the threads of large requests. A small commit overtakes it even in a
+    /// short wait.
     pub fn is_abandoned_in_queue(&self, socket: &TcpStream, clock: &dyn Clock) -> bool {
         match self.risk {
             Some(StaleRisk::UndoesLaterWrite) => has_left(socket),

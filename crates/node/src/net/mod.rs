@@ -2,8 +2,8 @@
 //! requests mean.
 //!
 //! Begin with `listener`, which accepts connections, and `connection`, which serves one of them and passes its frames
-//! to `api`. `send` writes the responses. The other files limit connections (`connection_limits`, `connection_rate`) and memory
-//! (`budget`, `buffers`).
+//! to `api`. `send` writes the responses. The other files limit connections (`connection_limits`, `connection_rate`)
+//! and memory (`budget`, `buffers`).
 
 pub mod budget;
 pub mod buffers;

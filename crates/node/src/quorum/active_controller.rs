@@ -3,8 +3,8 @@
 //! Each command is decided, applied to the controller and appended. No response, not even a refusal, is sent before
 //! everything that it depends on is committed. Many commands share one flush.
 //!
-//! The controller is built from the committed metadata when a term begins, and dropped when it ends. So records that the
-//! next leader removes leave no trace. The steps of a decision are in `decision_queue.rs`.
+//! The controller is built from the committed metadata when a term begins, and dropped when it ends. So records that
+//! the next leader removes leave no trace. The steps of a decision are in `decision_queue.rs`.
 
 use crate::events::controller::PendingEvents;
 use crate::quorum::controller_tasks;
@@ -110,8 +110,8 @@ pub(super) struct Term {
 }
 
 impl Term {
-    /// Builds the controller, and lets it finish what an earlier one may have left undone. All records of earlier epochs
-    /// must be applied to the store.
+    /// Builds the controller, and lets it finish what an earlier one may have left undone. All records of earlier
+    /// epochs must be applied to the store.
     pub async fn begin(shared: &Arc<Shared>, epoch: LeaderEpoch) -> Result<Term, StoreError> {
         let (committed, watching) = watch::channel(*shared.committed.borrow());
         let mut permit = shared.controller_slot.permit().await;

@@ -143,8 +143,8 @@ impl Shared {
         // If the decision panics, it has changed nothing yet. The panic was already logged.
         let judged = panic::catch_unwind(AssertUnwindSafe(|| decide(&active.controller, &mut moment)));
         let mut outcome = judged.map_err(|_| DecisionError::PanicWhileDeciding)?;
-        // After a suspension, another node may lead without this one knowing. A reply such as "nothing to change" would then
-        // be wrong, so it has to wait for a record that a majority accepts.
+        // After a suspension, another node may lead without this one knowing. A reply such as "nothing to change" would
+        // then be wrong, so it has to wait for a record that a majority accepts.
         let suspended_ms = self.clock.suspended_ms();
         let may_be_replaced = active.suspended_ms != suspended_ms;
         if may_be_replaced && outcome.records.is_empty() && active.controller.image().metadata_version().is_some() {

@@ -1,8 +1,9 @@
 //! Fences a broker as soon as its process has ended, without waiting for its session to time out.
 //!
-//! The kernel closes the connections of a process that ends. A closed connection alone proves nothing, so the controller
-//! then connects to the broker's port. The kernel accepts that for a broker that is slow or paused, but not for a dead
-//! one. Only an address counts that this controller has reached before, because it may not reach all advertised ones.
+//! The kernel closes the connections of a process that ends. A closed connection alone proves nothing, so the
+//! controller then connects to the broker's port. The kernel accepts that for a broker that is slow or paused, but not
+//! for a dead one. Only an address counts that this controller has reached before, because it may not reach all
+//! advertised ones.
 //!
 //! Every controller does this, because the dead node may have been the active one. A mistake costs no records: the
 //! broker is unfenced by its next heartbeat.
@@ -148,7 +149,8 @@ async fn is_dead(address: SocketAddr, has_disconnected: bool) -> bool {
             .map_err(|error| error.kind())
         {
             Err(ErrorKind::ConnectionRefused) => return true,
-            // The address of a container disappears with its process. Without a closed connection, this is a silent failure.
+            // The address of a container disappears with its process. Without a closed connection, this is a silent
+            // failure.
             Err(ErrorKind::TimedOut | ErrorKind::HostUnreachable) => return has_disconnected,
             _ => {}
         }

@@ -137,7 +137,8 @@ impl Loaded {
     /// Describes the log for the state machine. It begins at the latest snapshot, so a follower that is behind that one
     /// fetches the snapshot, and the start need not read older records.
     ///
-    /// Also returns offset and epoch of the first batch whose epoch is above `highest_epoch`, or begins without a leader.
+    /// Also returns offset and epoch of the first batch whose epoch is above `highest_epoch`, or begins without a
+    /// leader.
     pub fn outline(
         &self,
         highest_epoch: LeaderEpoch,
@@ -310,8 +311,8 @@ fn open_options(log_start: Offset, from: Offset, now: Timestamp) -> LogOpenOptio
     }
 }
 
-/// Whether one of the batches around the end of the snapshot has its epoch. An older epoch beside it is then damage, which no
-/// checksum covers.
+/// Whether one of the batches around the end of the snapshot has its epoch. An older epoch beside it is then damage,
+/// which no checksum covers.
 fn has_epoch_of(log: &Log, snapshot: SnapshotId) -> bool {
     let [last, next] = [snapshot.end_offset - 1, snapshot.end_offset].map(|offset| log.segments().header_at(offset));
     let before = last.and_then(|last| log.segments().header_at(last.base_offset - 1));

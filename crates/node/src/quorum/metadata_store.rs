@@ -104,8 +104,8 @@ pub struct Opened {
 }
 
 impl Opened {
-    /// Lets the store keep the mark of a controller up to date. It is written now if the controller `has_company`, or else
-    /// when a second voter is committed.
+    /// Lets the store keep the mark of a controller up to date. It is written now if the controller `has_company`, or
+    /// else when a second voter is committed.
     pub fn keep_mark(&mut self, mut mark: VoterMark, has_company: bool) -> std::io::Result<()> {
         if has_company || mark.is_there() {
             mark.set()?;
@@ -114,8 +114,8 @@ impl Opened {
         Ok(())
     }
 
-    /// Fails if the epoch of a batch is higher than it can be. The checksum of a batch does not cover its epoch. With one
-    /// flipped bit there, a voter that lacks committed records would win the next election.
+    /// Fails if the epoch of a batch is higher than it can be. The checksum of a batch does not cover its epoch. With
+    /// one flipped bit there, a voter that lacks committed records would win the next election.
     pub fn check_epochs(&self) -> Result<(), StoreError> {
         self.impossible_epoch.map_or(Ok(()), |(offset, epoch)| {
             let at = format_args!("epoch {epoch} at offset {offset}");

@@ -3,11 +3,11 @@
 //! A decision of the controller becomes visible to anyone only after a majority of the voters has flushed it.
 //!
 //! Every node has a replica of the log: begin with `replica`. It runs the state machine of the quorum, for which
-//! `raft_writer` changes the `metadata_store` and `raft_network` talks to other controllers. `observer` builds the image that the
-//! node works with from the committed records.
+//! `raft_writer` changes the `metadata_store` and `raft_network` talks to other controllers. `observer` builds the
+//! image that the node works with from the committed records.
 //!
-//! While a node leads, it has the `active_controller`, and `decision_queue` runs its decisions. Other nodes send their requests
-//! to it through `remote_controller`.
+//! While a node leads, it has the `active_controller`, and `decision_queue` runs its decisions. Other nodes send their
+//! requests to it through `remote_controller`.
 
 pub mod active_controller;
 pub(crate) mod controller_channel;

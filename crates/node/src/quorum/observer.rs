@@ -90,7 +90,8 @@ impl Published {
         }
     }
 
-    /// Runs a request to a broker, and fails it if that broker is fenced. One that hangs is replaced long before the request times out.
+    /// Runs a request to a broker, and fails it if that broker is fenced. One that hangs is replaced long before the
+    /// request times out.
     pub(crate) async fn unless_fenced<T>(
         &self,
         broker: NodeId,

@@ -233,7 +233,8 @@ impl RaftWriter {
         }
         self.upkeep = Some(system::spawn_blocking(move || {
             shared.store.allocate_headroom();
-            // Without the snapshot, the next start takes longer and the log uses more space. Nothing else depends on it.
+            // Without the snapshot, the next start takes longer and the log uses more space. Nothing else depends on
+            // it.
             match shared.store.snapshot_if_due(shared.clock.now()) {
                 Ok(Some(snapshot)) => shared.step(Event::SnapshotWritten(snapshot)),
                 Ok(None) => {}

@@ -1,7 +1,7 @@
 //! Sends requests to a controller in another process: those of this broker, and those of clients, which it forwards.
 //!
-//! A connection carries one request at a time. So there are four of them (`ControllerConnection`), and a slow request of a client
-//! cannot delay a heartbeat or an ISR change.
+//! A connection carries one request at a time. So there are four of them (`ControllerConnection`), and a slow request
+//! of a client cannot delay a heartbeat or an ISR change.
 //!
 //! A client's request is wrapped in an Envelope (KIP-590), and retried until a controller accepts it or the time is up.
 //! The broker's own requests are sent once; their callers retry.

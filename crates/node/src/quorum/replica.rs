@@ -1,8 +1,8 @@
 //! This node's replica of the metadata log: the state machine of the quorum (`raft::replica`) and its surroundings.
 //!
 //! Every node has one. A broker only observes. A controller may also vote and lead, and changes between these while it
-//! runs. Any task can pass an event to the state machine (`Shared::step`). Its actions go to two tasks: `raft_writer.rs` for
-//! the files, and `raft_network.rs` for the network and the timer.
+//! runs. Any task can pass an event to the state machine (`Shared::step`). Its actions go to two tasks:
+//! `raft_writer.rs` for the files, and `raft_network.rs` for the network and the timer.
 
 use crate::quorum::active_controller::{ControllerSlot, Stopped};
 use crate::quorum::fast_failover;
@@ -109,7 +109,8 @@ pub struct Quorum {
 fn settings(config: &BrokerConfig, identity: &Identity) -> Settings {
     let fetch_timeout = config.controller_quorum_fetch_timeout_ms();
     let request_timeout = config.controller_quorum_request_timeout_ms();
-    // A fetch must return well before these timeouts. A broker waits longer, so that an idle cluster sends few requests.
+    // A fetch must return well before these timeouts. A broker waits longer, so that an idle cluster sends few
+    // requests.
     let share = if identity.endpoints.is_empty() { 2 } else { 4 };
     let endpoints = identity.endpoints.iter().map(|endpoint| voters_record::Endpoint {
         name: endpoint.listener.clone(),
@@ -314,7 +315,8 @@ impl Shared {
             first_reported: told,
             ..
         } = core.replica.status();
-        // The announcement waits for the disk. If that has stalled, the broker must reach the new controller all the same.
+        // The announcement waits for the disk. If that has stalled, the broker must reach the new controller all the
+        // same.
         if self.leader.borrow().as_ref().is_none_or(|known| known.epoch < epoch)
             && let Some((id, address)) = leader.zip(core.replica.leader_address())
         {

@@ -1,4 +1,5 @@
-//! Carries the registry's Kafka requests: to this broker's own handlers, and through the inter-broker listener to others.
+//! Carries the registry's Kafka requests: to this broker's own handlers, and through the inter-broker listener to
+//! others.
 
 use crate::api;
 use crate::broker_pool::User;

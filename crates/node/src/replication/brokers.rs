@@ -20,8 +20,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::Notify;
 
-/// Pause after a check of records that were fetched twice, for each MiB or part of one. Many consumers of one partition often
-/// repeat each other's fetches, and each check reads the records.
+/// Pause after a check of records that were fetched twice, for each MiB or part of one. Many consumers of one partition
+/// often repeat each other's fetches, and each check reads the records.
 const CHECK_PAUSE_MS: i64 = 100;
 
 /// Shared state of all partitions on this broker.
@@ -135,8 +135,8 @@ impl Brokers {
         self.max_lag_ms.store(milliseconds, Ordering::Relaxed);
     }
 
-    /// Whether the metadata version knows the log dirs of replicas (KIP-858). Without that a leader cannot step aside, because
-    /// it does so by reporting its log dir as lost.
+    /// Whether the metadata version knows the log dirs of replicas (KIP-858). Without that a leader cannot step aside,
+    /// because it does so by reporting its log dir as lost.
     pub(crate) fn can_report_log_dirs(&self) -> bool {
         self.can_report_log_dirs.load(Ordering::Relaxed)
     }

@@ -1,9 +1,9 @@
 //! Notices damage in the log of a running replica, and tells its state machine (`machine/repair.rs`), which has
 //! `background/repair.rs` fetch the batches from other replicas. The replica keeps its role.
 //!
-//! A start checks little more than what was not flushed, and fetches send files without reading them. So a page that goes bad later shows
-//! in one of three ways: a batch header cannot be read, a client fetches the same offset again because it has found a wrong
-//! checksum or the response broke off, or the scrub gets there.
+//! A start checks little more than what was not flushed, and fetches send files without reading them. So a page that
+//! goes bad later shows in one of three ways: a batch header cannot be read, a client fetches the same offset again
+//! because it has found a wrong checksum or the response broke off, or the scrub gets there.
 
 use crate::replication::machine::{Event, FailedRepair, IsrEnd};
 use crate::replication::partition::{Partition, PartitionState};
@@ -24,8 +24,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 /// How many bytes of a repeated fetch have their checksums verified. Consumers fetch 1 MiB of a partition by default.
 const MAX_CHECKED: u32 = 8 << 20;
 
-/// The offsets of the latest fetches of a few readers of one partition. Without a lock, two fetches may overwrite each other's
-/// note; a reader that is stuck will ask again.
+/// The offsets of the latest fetches of a few readers of one partition. Without a lock, two fetches may overwrite each
+/// other's note; a reader that is stuck will ask again.
 pub(super) struct LastFetched([AtomicI64; 4]);
 
 impl LastFetched {
@@ -33,8 +33,8 @@ impl LastFetched {
         LastFetched([const { AtomicI64::new(-1) }; 4])
     }
 
-    /// Notes a fetch, and returns whether its offset was noted already. It replaces the next lower offset, which is most likely
-    /// that of the same reader. So a reader that makes progress does not push out one that is stuck.
+    /// Notes a fetch, and returns whether its offset was noted already. It replaces the next lower offset, which is
+    /// most likely that of the same reader. So a reader that makes progress does not push out one that is stuck.
     fn repeats(&self, offset: Offset) -> bool {
         let noted = self.0.iter().map(|slot| (slot.load(Ordering::Relaxed), slot));
         let nearest = noted.max_by_key(|(noted, _)| (*noted <= offset, *noted));
@@ -129,8 +129,9 @@ impl Partition {
         }
     }
 
-    /// Call this if the list of leader epochs says that a log diverges which ends with `epoch` at `end`. If this log has such a batch
-    /// nevertheless, either the list or that header is damaged. The list is overruled only if it contradicts a neighbour, too.
+    /// Call this if the list of leader epochs says that a log diverges which ends with `epoch` at `end`. If this log
+    /// has such a batch nevertheless, either the list or that header is damaged. The list is overruled only if it
+    /// contradicts a neighbour, too.
     pub(super) fn confirms_divergence(
         &self,
         log: &Log,
@@ -152,7 +153,8 @@ impl Partition {
         }
         let error = self.read_failed(ReadError::Corrupt, last.last_offset());
         match (error, follower, &self.state().leader) {
-            // No other replica can take over. A follower that has copied this very batch has the right records, so it may join the ISR.
+            // No other replica can take over. A follower that has copied this very batch has the right records, so it
+            // may join the ISR.
             (ErrorCode::CorruptMessage, Some(id), Some(leader)) if leader.lock().has_served(id) => Ok(false),
             _ => Err(error),
         }
@@ -164,8 +166,8 @@ impl Partition {
         is_repeated && self.brokers.may_check(range.length) && self.finds_damage(offset, range.length)
     }
 
-    /// Whether a batch in the first `bytes` from `offset` on is damaged. Java's consumer fails in the middle of a response, so that
-    /// need not be the first one.
+    /// Whether a batch in the first `bytes` from `offset` on is damaged. Java's consumer fails in the middle of a
+    /// response, so that need not be the first one.
     pub(crate) fn finds_damage(&self, offset: Offset, bytes: u32) -> bool {
         is_switched_on(Rule::NoticeDamagedReads)
             && self

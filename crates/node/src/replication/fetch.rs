@@ -21,7 +21,8 @@ use std::task::Poll;
 use std::time::Duration;
 use tokio::time::{sleep_until, timeout_at};
 
-/// If a waiting fetch takes longer than this to find that it still has too little, it pauses for a multiple of that time.
+/// If a waiting fetch takes longer than this to find that it still has too little, it pauses for a multiple of that
+/// time.
 const QUICK_READ: Duration = Duration::from_millis(1);
 const PAUSE_PER_READ: u32 = 4;
 
@@ -135,8 +136,8 @@ impl FetchReader<'_> {
         }
     }
 
-    /// Whether a response that is otherwise complete waits for its first remote records. Without that, busy local partitions
-    /// could starve the remote ones. But local records do not keep waiting for a store that hangs.
+    /// Whether a response that is otherwise complete waits for its first remote records. Without that, busy local
+    /// partitions could starve the remote ones. But local records do not keep waiting for a store that hangs.
     fn waits_for_remote(&self, read: &Read, has_time: bool) -> bool {
         let Some(tier) = self
             .brokers
@@ -205,7 +206,8 @@ impl FetchReader<'_> {
             wanted: wanted.clone(),
             max_bytes: left.min(wanted.max_bytes.max(0) as u32),
             // The first batch is returned whole even if it exceeds all limits. Otherwise the client could never get
-            // past it. Replicas that catch up are never first beside busy ones, so they have a first batch of their own.
+            // past it. Replicas that catch up are never first beside busy ones, so they have a first batch of their
+            // own.
             at_least_one: read.bytes == 0 || (entry.is_catching_up && !read.has_catch_up),
             upto: self.mode.upto,
             any_replica: self.mode.any_replica,
@@ -347,7 +349,8 @@ impl FetchReader<'_> {
     }
 }
 
-/// Lets other requests run after a fetch was woken in vain. Each append may wake it, so it could keep its thread busy for good.
+/// Lets other requests run after a fetch was woken in vain. Each append may wake it, so it could keep its thread busy
+/// for good.
 async fn rest(read_took: Duration, deadline: Instant) {
     if read_took > QUICK_READ {
         sleep_until(deadline.min(Instant::now() + read_took * PAUSE_PER_READ)).await;

@@ -4,8 +4,8 @@
 //!
 //! - A follower's `LogReport` counts only in a comparison of logs (`machine/answer.rs`). Its fetch has an offset that
 //!   is out of range, so no leader that serves takes the follower into the ISR for it.
-//! - A leader's `LeaderLog` has a `Question`, which Kafka's followers see as NOT_LEADER_OR_FOLLOWER. Or it has facts that
-//!   spare a follower from fetching records again.
+//! - A leader's `LeaderLog` has a `Question`, which Kafka's followers see as NOT_LEADER_OR_FOLLOWER. Or it has facts
+//!   that spare a follower from fetching records again.
 //! - A `repair_request` is a consumer's fetch for Kafka.
 
 use crate::replication::session::FetchPartition;

@@ -1,4 +1,5 @@
-//! Tells whether any follower of this broker is Apache Kafka's. Some shortcuts are safe only if the next leader is Ottla.
+//! Tells whether any follower of this broker is Apache Kafka's. Some shortcuts are safe only if the next leader is
+//! Ottla.
 
 use crate::replication::leader::ActiveBrokers;
 use ottla_system::locks::Mutex;

@@ -75,8 +75,8 @@ impl Partition {
     }
 
     /// Notes that a follower has all records below the offset that it fetches. `end` is the log end offset before the
-    /// read. Both count only in the leader epoch `epoch`, because the follower may have truncated its log since. Returns whether
-    /// it `gets_records` that it has got before.
+    /// read. Both count only in the leader epoch `epoch`, because the follower may have truncated its log since.
+    /// Returns whether it `gets_records` that it has got before.
     pub(super) fn follower_fetched(
         &self,
         epoch: LeaderEpoch,
@@ -96,7 +96,8 @@ impl Partition {
                     .awaited_followers
                     .arrived(fetch.id, (self.topic_id, self.index));
             }
-            // This may be a late request from an old connection. The present session then has to report its offset again.
+            // This may be a late request from an old connection. The present session then has to report its offset
+            // again.
             let ends_idle = !leader.knows_position(fetch) && leader.end_idle(fetch.id);
             let cut = leader.fetched(fetch, end, &self.brokers.active(), self.brokers.now())?;
             let high_watermark = state.log.high_watermark();

@@ -38,8 +38,9 @@ pub struct Leader {
     has_eligible: bool,
     /// Limit for `min.insync.replicas`. It comes from the same metadata as the eligible replicas.
     max_required: usize,
-    /// The ISR that was proposed to the controller, until it answers or newer metadata arrives. Each follower keeps the broker epoch
-    /// that it had then, so that the controller refuses a repeated request if that broker has restarted and may have lost records.
+    /// The ISR that was proposed to the controller, until it answers or newer metadata arrives. Each follower keeps the
+    /// broker epoch that it had then, so that the controller refuses a repeated request if that broker has restarted
+    /// and may have lost records.
     proposed: Option<Vec<(NodeId, i64)>>,
     /// All other replicas, whether they are in sync or not.
     followers: Vec<Follower>,
@@ -329,8 +330,9 @@ impl Leader {
 
     /// Number of in-sync replicas that are required.
     fn needed(&self, limits: IsrSettings) -> usize {
-        // Eligible replicas must have all committed records. Kafka's controller leaves them in place when it elects one of them,
-        // even if `min.insync.replicas` was lowered to 1 meanwhile. It removes them with the next change of the ISR.
+        // Eligible replicas must have all committed records. Kafka's controller leaves them in place when it elects one
+        // of them, even if `min.insync.replicas` was lowered to 1 meanwhile. It removes them with the next change of
+        // the ISR.
         let min = if self.has_eligible && limits.elr_enabled { 2 } else { 0 };
         limits.min_isr.max(min).min(self.max_required)
     }
@@ -407,8 +409,8 @@ impl Leader {
         let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == fetch.id) else {
             return Err(ErrorCode::UnknownLeaderEpoch);
         };
-        // Commits wait for a follower outside the ISR if it has caught up recently. After a restart it may have fewer records,
-        // so its earlier fetches no longer count.
+        // Commits wait for a follower outside the ISR if it has caught up recently. After a restart it may have fewer
+        // records, so its earlier fetches no longer count.
         let has_restarted = fetch.broker_epoch != ANY_EPOCH && fetch.broker_epoch != follower.broker_epoch;
         if has_restarted && !self.isr.contains(&fetch.id) {
             (follower.caught_up, follower.last_fetch) = (None, None);
@@ -513,8 +515,9 @@ impl Leader {
         starts.min().map_or(own_start, |lowest| lowest.min(own_start))
     }
 
-    /// Whether a replica that a reassignment adds must come closer to the end of the log before it joins. With too few in-sync
-    /// replicas the high watermark stands still, but acks=1 is accepted. These records would be deleted with the old replicas.
+    /// Whether a replica that a reassignment adds must come closer to the end of the log before it joins. With too few
+    /// in-sync replicas the high watermark stands still, but acks=1 is accepted. These records would be deleted with
+    /// the old replicas.
     pub(crate) fn is_too_new(&self, id: NodeId, limits: IsrSettings, now: Uptime) -> bool {
         let is_behind = |follower: &Follower| follower.caught_up.is_none_or(|at| now - at > CLOSE_BEHIND_MS);
         let mut added = self.followers.iter().filter(|follower| follower.is_being_added);
@@ -633,8 +636,8 @@ impl Leader {
 
     /// The controller has accepted a proposal. The response may be outdated.
     ///
-    /// A smaller ISR counts only once it arrives with the metadata. `min.insync.replicas` may have been raised before, and then the
-    /// removed replicas can still be elected, so nothing must be committed without them.
+    /// A smaller ISR counts only once it arrives with the metadata. `min.insync.replicas` may have been raised before,
+    /// and then the removed replicas can still be elected, so nothing must be committed without them.
     pub(crate) fn agreed(&mut self, asked: &IsrProposal, partition_epoch: i32, isr: Vec<NodeId>) {
         if isr.len() >= self.isr.len() && self.is_answer_to(asked) && partition_epoch >= self.partition_epoch {
             self.partition_epoch = partition_epoch;

@@ -16,7 +16,8 @@ pub(crate) struct Loss {
     pub damaged: Vec<Range<Offset>>,
     /// The first offsets and producers of the transactions whose markers may be among these records.
     pub transactions: Vec<(Offset, ProducerId)>,
-    /// The offsets after the end of the log that the awaited broker may have. They reach `Offset::MAX` if that is unknown.
+    /// The offsets after the end of the log that the awaited broker may have. They reach `Offset::MAX` if that is
+    /// unknown.
     pub lost_end: Option<Range<Offset>>,
     pub awaited: Option<NodeId>,
 }

@@ -5,10 +5,10 @@
 //! events, and `actions` carries out what it decides. `leader` and `in_sync` track a leader's followers.
 //!
 //! `replicas` finds a partition for a request,
-//! and `replica_manager` creates and removes partitions when the metadata changes. `fetch` reads the partitions of a Fetch
-//! request, and `session` or `sessionless` keeps them until the next one. `fetch_tags` has what Ottla adds to Kafka's Fetch.
-//! `integrity` describes unhealthy replicas for operators. `tier` reads from remote storage. `slow_work` keeps
-//! the flushes of one partition from delaying others, and `prefetch` does so for its reads.
+//! and `replica_manager` creates and removes partitions when the metadata changes. `fetch` reads the partitions of a
+//! Fetch request, and `session` or `sessionless` keeps them until the next one. `fetch_tags` has what Ottla adds to
+//! Kafka's Fetch. `integrity` describes unhealthy replicas for operators. `tier` reads from remote storage. `slow_work`
+//! keeps the flushes of one partition from delaying others, and `prefetch` does so for its reads.
 
 mod actions;
 mod awaited_followers;

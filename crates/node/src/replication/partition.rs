@@ -263,7 +263,8 @@ impl Partition {
 
     /// Locks the role and the log for reading. They cannot change while the guard lives.
     pub(crate) fn state(&self) -> RwLockReadGuard<'_, PartitionState> {
-        // A change of the role may be waiting for a follower's flush. Its readers must not occupy the threads of all other clients.
+        // A change of the role may be waiting for a follower's flush. Its readers must not occupy the threads of all
+        // other clients.
         let read = || may_take_long(|| self.state.read());
         self.state.try_read().unwrap_or_else(read)
     }
@@ -433,8 +434,8 @@ impl Partition {
         uncommitted
     }
 
-    /// Makes up for a flush that `flush.messages` demands and that has failed. Fails if the log has failed, because it may
-    /// then show records that are not on the disk.
+    /// Makes up for a flush that `flush.messages` demands and that has failed. Fails if the log has failed, because it
+    /// may then show records that are not on the disk.
     pub(crate) fn settle_flush(&self) -> Result<(), Rejection> {
         let log = self.log();
         if log.has_reached_flush_messages() {
@@ -477,7 +478,8 @@ impl Partition {
         offsets_of(&self.log())
     }
 
-    /// Call this after reading from the log. Readers hold no lock, and a replica with a new role may have truncated its log meanwhile.
+    /// Call this after reading from the log. Readers hold no lock, and a replica with a new role may have truncated its
+    /// log meanwhile.
     pub(crate) fn check_role(&self, before: Role) -> Result<(), ErrorCode> {
         (self.role() == before)
             .then_some(())
@@ -678,8 +680,8 @@ fn offsets_of(log: &Log) -> PartitionData {
 }
 
 impl FetchIsolation {
-    /// The first offset that the reader may not see. Ask the same log that is read: after a move to another log dir, the old one
-    /// does not learn how its open transactions end.
+    /// The first offset that the reader may not see. Ask the same log that is read: after a move to another log dir,
+    /// the old one does not learn how its open transactions end.
     pub fn offset_in(self, log: &Log) -> Offset {
         match self {
             FetchIsolation::LogEnd => log.end_offset(),

@@ -89,8 +89,8 @@ impl Placements {
         self.state.lock().lacking.keys().copied().collect()
     }
 
-    /// Applies the metadata of a replica, from the image with the offset `seen_at`. Returns `true` if it lacked records and
-    /// is complete now. `is_active` returns `None` for a broker that is not registered.
+    /// Applies the metadata of a replica, from the image with the offset `seen_at`. Returns `true` if it lacked records
+    /// and is complete now. `is_active` returns `None` for a broker that is not registered.
     pub(crate) fn follow(
         &self,
         topic_id: Uuid,

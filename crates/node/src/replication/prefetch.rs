@@ -1,7 +1,7 @@
 //! Keeps reads from the disk out of the responses to a follower.
 //!
-//! One response serves the partitions that catch up, and those whose commits wait for it. So old records that are not in
-//! the page cache are left out, and loaded in the background. Until that is done, no partition of this follower that
+//! One response serves the partitions that catch up, and those whose commits wait for it. So old records that are not
+//! in the page cache are left out, and loaded in the background. Until that is done, no partition of this follower that
 //! catches up is read, because even its index would wait behind that load.
 
 use crate::replication::partition::{Partition, ReadRequest};

@@ -153,7 +153,8 @@ impl ReplicaManager {
         self.settle_losses(&settled);
     }
 
-    /// Checks whether a replica that lacks records may be elected, or has copied them meanwhile. Returns `true` in the latter case.
+    /// Checks whether a replica that lacks records may be elected, or has copied them meanwhile. Returns `true` in the
+    /// latter case.
     fn follow_loss(&self, image: &Image, replica: PartitionKey) -> bool {
         if !self.brokers.placements.lacks(&replica) || self.replicas.is_suspended(replica) {
             return false;
@@ -213,7 +214,8 @@ impl ReplicaManager {
             let topics = changes.topics_deleted.iter();
             topics.flat_map(|topic| topic.partitions().iter().map(move |partition| (topic, partition.index)))
         };
-        // Deleting the logs takes long. Meanwhile they must not accept records, which may be meant for a new topic of that name.
+        // Deleting the logs takes long. Meanwhile they must not accept records, which may be meant for a new topic of
+        // that name.
         deleted().for_each(|(topic, index)| self.stop_replica(topic.id, index));
         let mut settled = Vec::new();
         deleted().for_each(|(topic, index)| self.drop_replica(topic, index, &mut settled, now));
@@ -230,8 +232,9 @@ impl ReplicaManager {
             self.brokers.follow(image);
         }
         let mut settings = SettingsOf::new(image, broker);
-        // A leader must never combine its ISR with a lower `min.insync.replicas` than the controller had for it. It would commit
-        // records without the eligible replicas. So a lower value is applied after the partitions, and all else before.
+        // A leader must never combine its ISR with a lower `min.insync.replicas` than the controller had for it. It
+        // would commit records without the eligible replicas. So a lower value is applied after the partitions, and all
+        // else before.
         self.apply_configs(image, changes, &mut settings, |old, new| {
             Some(without_lower_min_isr(old, new))
         });
@@ -291,9 +294,9 @@ impl ReplicaManager {
         !there
     }
 
-    /// Reports the log dir of a replica again if the controller has one on record that holds neither the log nor its copy.
-    /// That happens if a move fails, or the replica becomes complete again, while a report is on the way. It has none on record
-    /// if the replica was removed and added again, and this broker has learned of both at once.
+    /// Reports the log dir of a replica again if the controller has one on record that holds neither the log nor its
+    /// copy. That happens if a move fails, or the replica becomes complete again, while a report is on the way. It has
+    /// none on record if the replica was removed and added again, and this broker has learned of both at once.
     fn correct_dir(&self, topic: &Topic, known: &metadata::Partition) {
         let Some(on_record) = known.directory_of(self.node_id) else {
             return;
@@ -388,7 +391,8 @@ impl ReplicaManager {
     }
 
     /// Applies changed configs to the logs. Broker configs can change every topic, because they are the defaults.
-    /// `choose` gets the old and the new settings of a log, and returns those that apply now, or `None` to keep the old ones.
+    /// `choose` gets the old and the new settings of a log, and returns those that apply now, or `None` to keep the old
+    /// ones.
     fn apply_configs(
         &self,
         image: &Image,

@@ -298,8 +298,8 @@ impl Replicas {
         0
     }
 
-    /// Forgets all plans, and waits for the logs that are being created. After a clean stop, a folder that is half made would count
-    /// as damaged.
+    /// Forgets all plans, and waits for the logs that are being created. After a clean stop, a folder that is half made
+    /// would count as damaged.
     pub fn drop_plans(&self) {
         while let Some(key) = self.next_planned() {
             self.settled(key, |found| {

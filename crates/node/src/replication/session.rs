@@ -118,8 +118,8 @@ pub struct Sessions {
     stale_after_ms: i64,
 }
 
-/// The sessions by id, and the memory that they use together. A session that is removed must be dropped after the lock is
-/// released, because it may have many partitions.
+/// The sessions by id, and the memory that they use together. A session that is removed must be dropped after the lock
+/// is released, because it may have many partitions.
 #[derive(Default)]
 struct Cache {
     held: HashMap<i32, Session>,

@@ -1,7 +1,7 @@
 //! Lets a consumer without a fetch session, such as librdkafka, skip its idle partitions, too.
 //!
-//! It names all partitions in each request, and expects all in each response. Its connection keeps the `FetchSet` of the
-//! previous request. So only the partitions that have changed are read, and the others get their previous answer.
+//! It names all partitions in each request, and expects all in each response. Its connection keeps the `FetchSet` of
+//! the previous request. So only the partitions that have changed are read, and the others get their previous answer.
 
 use crate::replication::fetch::empty_log;
 use crate::replication::fetch_set::FetchSet;

@@ -324,8 +324,8 @@ impl Partition {
         Some(reading.await.ok()?.ok()??.batches).filter(|batches| !batches.is_empty())
     }
 
-    /// Like `at_time`, for the records that are only in remote storage. Call it afterwards, because retention may remove local
-    /// records during that search. The caller sets the time limit.
+    /// Like `at_time`, for the records that are only in remote storage. Call it afterwards, because retention may
+    /// remove local records during that search. The caller sets the time limit.
     pub(crate) async fn at_remote_time(&self, timestamp: Timestamp) -> Result<Option<Position>, ErrorCode> {
         let log = self.log();
         let offsets = log.log_start()..log.local_start();

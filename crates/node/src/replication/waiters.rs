@@ -3,7 +3,8 @@
 //! A waiter has to register before it checks its condition. A wake-up in between is then remembered and not lost. Each
 //! registration is woken at most once, so a client that has stopped fetching costs producers nothing.
 //!
-//! A fetch with `min_bytes` is not woken by each append. Its subscriptions count the new bytes until they may be enough.
+//! A fetch with `min_bytes` is not woken by each append. Its subscriptions count the new bytes until they may be
+//! enough.
 
 use crate::replication::partition::FetchIsolation;
 use ottla_disk::log::Log;

@@ -1,8 +1,8 @@
 //! Passes requests to the active controller, in this process or in another one.
 //!
 //! The handlers of administrative requests implement `ControllerRequest` and call `ControllerAccess::control`. If the
-//! active controller is in this process, the request is authorized and decided here. Otherwise a broker forwards it, and
-//! the same handler runs again on the controller's node. A controller's listener answers NOT_CONTROLLER instead.
+//! active controller is in this process, the request is authorized and decided here. Otherwise a broker forwards it,
+//! and the same handler runs again on the controller's node. A controller's listener answers NOT_CONTROLLER instead.
 
 use crate::quorum::active_controller::{Stopped, Undecided};
 use crate::quorum::controller_channel::{ActiveChannel, ControllerChannel, LocalChannel};
@@ -103,8 +103,8 @@ impl ControllerAccess {
         self.control_as(cx, cx.prefix.version, request).await
     }
 
-    /// Like `control`, but waits for this broker's metadata even if the request is forwarded. The client may create the topic again at
-    /// once, and its records must not go to the old one.
+    /// Like `control`, but waits for this broker's metadata even if the request is forwarded. The client may create the
+    /// topic again at once, and its records must not go to the old one.
     pub async fn delete_topics(
         &self,
         cx: &Context,
@@ -249,8 +249,8 @@ impl ControllerAccess {
         };
         match self.quorum.submit(decide).await {
             Ok(done) => {
-                // The client of a forwarded request does not read from this node. If its broker had to wait for this node's disks,
-                // it might send the request again, and delete a new topic of the same name.
+                // The client of a forwarded request does not read from this node. If its broker had to wait for this
+                // node's disks, it might send the request again, and delete a new topic of the same name.
                 if !cx.peer.forwarded {
                     self.metadata.published.wait_for(done.offset).await;
                 }

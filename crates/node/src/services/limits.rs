@@ -11,8 +11,8 @@ pub struct PartitionLimits {
     /// For validating batches that may take long, each with the maximum work that it allows for one batch (see
     /// `validate::validate_within`).
     ///
-    /// A malicious batch of some kilobytes can take seconds to validate. So each batch is first tried with a limit that is
-    /// enough for honest producers. A batch that needs more starts again under the second semaphore, where expensive
+    /// A malicious batch of some kilobytes can take seconds to validate. So each batch is first tried with a limit that
+    /// is enough for honest producers. A batch that needs more starts again under the second semaphore, where expensive
     /// batches delay only each other. Each validation may use 128 MiB of memory.
     pub validations: [(Arc<Semaphore>, u64); 2],
     /// For searches by timestamp. A batch that decompresses to gigabytes keeps a thread busy for a while.

@@ -2,8 +2,8 @@
 //!
 //! Guessers reconnect after each failure and use many connections at once, so the delay after failed logins adds up per
 //! address. If only failures were delayed, guessers could treat a late response as a wrong guess and go on. So a
-//! successful login of the same user from the same address is delayed as well, unless that user has logged in from there before.
-//! This way, one client with an old password does not slow down the other clients behind its address.
+//! successful login of the same user from the same address is delayed as well, unless that user has logged in from
+//! there before. This way, one client with an old password does not slow down the other clients behind its address.
 
 use ottla_system::locks::Mutex;
 use ottla_types::clock::{Uptime, milliseconds};
@@ -19,7 +19,8 @@ const MAX_DELAY_MS: i64 = 1_000;
 /// When this many delays are remembered, those that are over are removed.
 const MANY: usize = 1_000;
 
-/// If logins of this many users fail from one address, its delay applies to all users: a guesser may try one password on each.
+/// If logins of this many users fail from one address, its delay applies to all users: a guesser may try one password
+/// on each.
 const MANY_USERS: usize = 32;
 
 /// Maximum number of remembered pairs of an address and a user.

@@ -59,7 +59,8 @@ pub struct RequestMemory {
     /// `ALL`, or less in a small container.
     all: usize,
     free: Semaphore,
-    /// For requests that reserve at most `LITTLE`. They would otherwise wait behind a slow one that has reserved everything.
+    /// For requests that reserve at most `LITTLE`. They would otherwise wait behind a slow one that has reserved
+    /// everything.
     free_for_small: Semaphore,
     /// For requests that the controller handles. If there is no controller, they hold their memory for long, and
     /// must not delay other requests.
@@ -129,8 +130,8 @@ fn is_needed_for(head: &[u8], size: usize) -> bool {
 }
 
 impl RequestMemory {
-    /// Reserves memory for a request until its response is encoded. Requests of other nodes to a controller reserve none,
-    /// so that they never wait.
+    /// Reserves memory for a request until its response is encoded. Requests of other nodes to a controller reserve
+    /// none, so that they never wait.
     pub async fn share(&self, peer: &Peer, frame: &[u8]) -> Option<SemaphorePermit<'_>> {
         let key = Prefix::read(frame)?.key;
         if peer.controller || !is_needed(frame) {

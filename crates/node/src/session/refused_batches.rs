@@ -1,11 +1,13 @@
 //! Remembers which batches of idempotent producers were refused on one connection with an error that passes.
 //!
-//! A producer sends several batches before it has the first answer. If the cause of the error passes in between, the later ones
-//! must get that error, too. Otherwise they are out of order, and librdkafka raises its epoch and writes batches twice. And a partition
-//! that does not know the producer yet would accept them. librdkafka then reports the refused batch as delivered.
+//! A producer sends several batches before it has the first answer. If the cause of the error passes in between, the
+//! later ones must get that error, too. Otherwise they are out of order, and librdkafka raises its epoch and writes
+//! batches twice. And a partition that does not know the producer yet would accept them. librdkafka then reports the
+//! refused batch as delivered.
 //!
-//! No time limit tells which batches were sent behind a refused one, because a connection may wait for any time between two requests.
-//! Instead, each batch is refused only once for this reason. A producer that repeats it has seen the earlier answers, too.
+//! No time limit tells which batches were sent behind a refused one, because a connection may wait for any time between
+//! two requests. Instead, each batch is refused only once for this reason. A producer that repeats it has seen the
+//! earlier answers, too.
 
 use ottla_messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_messages::wire::MAX_TOPIC_LENGTH;
@@ -114,8 +116,8 @@ impl RefusedBatches {
         self.has_any.store(true, Ordering::Relaxed);
     }
 
-    /// The error for a batch that was sent behind a refused one. `None` if the partition has that one by now. `producer` looks up
-    /// the producer's epoch and last sequence number in the partition.
+    /// The error for a batch that was sent behind a refused one. `None` if the partition has that one by now.
+    /// `producer` looks up the producer's epoch and last sequence number in the partition.
     pub fn error_for(
         &self,
         batch: &Numbered,

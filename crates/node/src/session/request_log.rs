@@ -1,7 +1,7 @@
 //! Reports the errors of requests, and on demand logs each request.
 //!
-//! Errors are counted for `/metrics`. Those that a healthy client does not get are also logged, once in a while for each
-//! client. Lines contain only what `Mention` has, so they have no records and no credentials.
+//! Errors are counted for `/metrics`. Those that a healthy client does not get are also logged, once in a while for
+//! each client. Lines contain only what `Mention` has, so they have no records and no credentials.
 
 use crate::logging::REQUESTS;
 use crate::quorum::observer::Published;

@@ -18,16 +18,19 @@ use ottla_messages::write_txn_markers_request::WriteTxnMarkersRequest;
 use ottla_types::protocol::header::{Prefix, after_client_id};
 use ottla_types::rules::{Rule, is_switched_on};
 
-/// The harm that a request can do after its client has closed the connection. The client may have sent newer requests on another one.
+/// The harm that a request can do after its client has closed the connection. The client may have sent newer requests
+/// on another one.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum StaleRisk {
     /// It could use up a delivery of the next records. So it ends as soon as its client leaves.
     UsesUpDelivery,
     /// It could set an offset back, or delete newer offsets or records. So it does not begin if it was held up.
     UndoesLaterWrite,
-    /// It could hit a new topic or group of the same name, or bring back an old config or assignment. So it also ends while it waits.
+    /// It could hit a new topic or group of the same name, or bring back an old config or assignment. So it also ends
+    /// while it waits.
     UndoesLaterChange,
-    /// It could join or end the next transaction of the same epoch. Nothing shows whether the network has delayed it, so it never begins.
+    /// It could join or end the next transaction of the same epoch. Nothing shows whether the network has delayed it,
+    /// so it never begins.
     HitsNextTransaction,
 }
 
@@ -66,7 +69,8 @@ impl StaleRisk {
 
 /// The API key of the request in an Envelope.
 fn forwarded_key(frame: &[u8]) -> Option<i16> {
-    // The header has no tagged fields. Then comes the length of the request as a varint, whose last byte has no high bit.
+    // The header has no tagged fields. Then comes the length of the request as a varint, whose last byte has no high
+    // bit.
     let [0, rest @ ..] = after_client_id(frame)? else {
         return None;
     };
@@ -74,7 +78,8 @@ fn forwarded_key(frame: &[u8]) -> Option<i16> {
     Some(Prefix::read(rest.get(last + 1..)?)?.key)
 }
 
-/// Whether a Produce request is transactional, and of a version in which all transactions of a producer have the same epoch.
+/// Whether a Produce request is transactional, and of a version in which all transactions of a producer have the same
+/// epoch.
 fn shares_an_epoch(frame: &[u8], version: i16) -> bool {
     match version {
         // The transactional id follows the client id. Its length is -1 if there is none.

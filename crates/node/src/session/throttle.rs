@@ -180,9 +180,9 @@ impl Context {
         self.quota(Use::Fetch)
     }
 
-    /// Counts a response with this many bytes of records and this many partitions, and returns the consumer's throttle time in
-    /// milliseconds. `for_time_ms` is its throttle time for the request quota. If either is above zero, the consumer gets no
-    /// records now, so the bytes are not counted.
+    /// Counts a response with this many bytes of records and this many partitions, and returns the consumer's throttle
+    /// time in milliseconds. `for_time_ms` is its throttle time for the request quota. If either is above zero, the
+    /// consumer gets no records now, so the bytes are not counted.
     pub fn fetched(&self, quota: &Quota, records: usize, partitions: usize, for_time_ms: i32) -> i32 {
         /// Approximate size of the entry for a partition without its records. As in Kafka, it counts towards the quota.
         const WITHOUT_RECORDS: usize = 64;

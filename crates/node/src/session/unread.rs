@@ -28,8 +28,8 @@ pub struct Account {
 pub struct UnreadResponses {
     /// Memory of this node for responses that clients have not read.
     pub answers: Account,
-    /// The same for clients that read slowly. They are counted separately, so that they are not disconnected because others
-    /// read nothing.
+    /// The same for clients that read slowly. They are counted separately, so that they are not disconnected because
+    /// others read nothing.
     pub read_slowly: Account,
     /// Memory of the kernel for data that was sent to clients that have read nothing for a while. All sockets of the
     /// machine share this memory, and all slow down when it is used up.
@@ -87,7 +87,8 @@ pub struct UnreadBytes<'a> {
 }
 
 impl UnreadBytes<'_> {
-    /// Whether these bytes must be given up at once, because they are many and the others are already far over the limit.
+    /// Whether these bytes must be given up at once, because they are many and the others are already far over the
+    /// limit.
     pub fn is_unaffordable(&self) -> bool {
         let others = self.account.held.load(Ordering::Relaxed).saturating_sub(self.bytes);
         self.bytes > LARGE && others > FAR_OVER * *self.account.max

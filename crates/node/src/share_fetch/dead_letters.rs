@@ -1,7 +1,7 @@
 //! Writes the records that a share group has given up to its dead-letter topic (KIP-1191).
 //!
-//! A record is stored as "archiving" first, and as archived only after its letter is committed. So a failure may repeat a
-//! letter, but does not lose it. As in Kafka, a record whose letter cannot be written is archived without one.
+//! A record is stored as "archiving" first, and as archived only after its letter is committed. So a failure may repeat
+//! a letter, but does not lose it. As in Kafka, a record whose letter cannot be written is archived without one.
 
 use crate::broker_pool::partitions::Leader;
 use crate::replication::partition::FetchIsolation;
@@ -188,7 +188,8 @@ impl LetterWriter {
         ]
     }
 
-    /// The contents of those letters whose records are in one batch with the first. `None` if it cannot be read any more.
+    /// The contents of those letters whose records are in one batch with the first. `None` if it cannot be read any
+    /// more.
     fn read(&self, letters: &[DeadLetter]) -> Option<BTreeMap<Offset, Content>> {
         let log = self.partition.replica.log();
         let first = letters.first()?.offset;

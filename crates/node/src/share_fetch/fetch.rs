@@ -306,8 +306,8 @@ fn deliver(
     Ok(Attempt::Delivered(Delivery { acquired, batches }))
 }
 
-/// The headers of the batches that begin below `end`. No checksum covers a base offset, and the group would skip all records up
-/// to a wrong one.
+/// The headers of the batches that begin below `end`. No checksum covers a base offset, and the group would skip all
+/// records up to a wrong one.
 fn checked_headers(log: &Log, slice: &LogSlice, end: Offset) -> Result<Vec<(u64, BatchHeader)>, ReadError> {
     let mut headers = slice.headers_before(end)?;
     if headers

@@ -1,5 +1,5 @@
-//! Creates the states of partitions that a share group has newly subscribed to, and lets only one task at a time create,
-//! reset or delete the states of a group.
+//! Creates the states of partitions that a share group has newly subscribed to, and lets only one task at a time
+//! create, reset or delete the states of a group.
 
 use crate::coordinator::groups::GroupCoordinators;
 use crate::share_fetch::SharePartitionManager;
@@ -20,7 +20,8 @@ enum Origin {
     Known,
 }
 
-/// The right to create, reset or delete the states of a group. Two tasks that did so at once could undo each other's work.
+/// The right to create, reset or delete the states of a group. Two tasks that did so at once could undo each other's
+/// work.
 pub struct Reservation<'a> {
     sharing: &'a SharePartitionManager,
     group: CompactString,
@@ -42,8 +43,8 @@ impl SharePartitionManager {
         Ok(Reservation { sharing: self, group })
     }
 
-    /// Works in the background, and tells the group's coordinator the result. If that fails, a heartbeat begins again after
-    /// `group.share.initialize.retry.interval.ms`.
+    /// Works in the background, and tells the group's coordinator the result. If that fails, a heartbeat begins again
+    /// after `group.share.initialize.retry.interval.ms`.
     pub fn initialize(self: &Arc<Self>, groups: Arc<GroupCoordinators>, group: CompactString, wanted: SharePartitions) {
         let this = self.clone();
         self.runtime.spawn(async move {
@@ -106,10 +107,11 @@ impl SharePartitionManager {
         (done, failure)
     }
 
-    /// Keeps a stored state that has a start offset or a later epoch. A state that the group knows may be in use, so it is
-    /// created only if it is missing.
+    /// Keeps a stored state that has a start offset or a later epoch. A state that the group knows may be in use, so it
+    /// is created only if it is missing.
     ///
-    /// Without `may_wait`, a coordinator that is not available is not asked again, so that it does not hold up the others.
+    /// Without `may_wait`, a coordinator that is not available is not asked again, so that it does not hold up the
+    /// others.
     async fn initialize_one(
         &self,
         key: &ShareKey,

@@ -1,7 +1,7 @@
 //! Delivers the records of the partitions that this broker leads to share groups (KIP-932).
 //!
-//! `ottla_decisions::share` decides; this module adds tasks, timers, logs and other brokers. Begin with `partition.rs`, which
-//! loads a share partition and stores its changes through `state_client.rs`. `fetch.rs` acquires records for a
+//! `ottla_decisions::share` decides; this module adds tasks, timers, logs and other brokers. Begin with `partition.rs`,
+//! which loads a share partition and stores its changes through `state_client.rs`. `fetch.rs` acquires records for a
 //! ShareFetch, and `sessions.rs` remembers which partitions each consumer reads. `dead_letters.rs` reports the records
 //! that a group gives up.
 

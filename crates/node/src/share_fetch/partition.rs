@@ -1,10 +1,10 @@
 //! A share partition while this broker leads it, with the task that loads it, stores its changes and ends its locks.
 //!
-//! There is one write at a time. It contains all changes since the last one, so many acknowledgements share a write. If it
-//! fails, the share partition is dropped, and the next fetch loads it again from what was stored.
+//! There is one write at a time. It contains all changes since the last one, so many acknowledgements share a write. If
+//! it fails, the share partition is dropped, and the next fetch loads it again from what was stored.
 //!
-//! The leader gets no message when the offsets of a group are reset or deleted. So the task compares its state with the stored
-//! one when a consumer begins to read, and before the first write after a pause.
+//! The leader gets no message when the offsets of a group are reset or deleted. So the task compares its state with the
+//! stored one when a consumer begins to read, and before the first write after a pause.
 
 use crate::replication::partition::{FetchIsolation, Partition};
 use crate::replication::waiters::Waiters;
@@ -42,7 +42,8 @@ struct State {
     /// `None` while it is loading.
     records: Result<Option<SharePartition>, ShareError>,
     leases: usize,
-    /// Calls of `check_again` since the last comparison with the stored state. No records may be acquired while there are any.
+    /// Calls of `check_again` since the last comparison with the stored state. No records may be acquired while there
+    /// are any.
     wanted_checks: u64,
     /// The number of writes that were begun.
     writes: u64,
@@ -55,9 +56,11 @@ struct State {
 struct Trace {
     start_offset: Offset,
     state_epoch: i32,
-    /// Whether records after the start offset are done with. A new group may have the same offset and epoch, but not those.
+    /// Whether records after the start offset are done with. A new group may have the same offset and epoch, but not
+    /// those.
     has_finished_records: bool,
-    /// Whether records wait for their dead letters. They keep this share partition alive, even after its group was deleted.
+    /// Whether records wait for their dead letters. They keep this share partition alive, even after its group was
+    /// deleted.
     has_dead_letters: bool,
 }
 
@@ -182,8 +185,8 @@ impl LedPartition {
         Ok(Some(result))
     }
 
-    /// Hands out no more records until the state was compared with the stored one. A read that is under way does not count,
-    /// because it may have been answered before a reset.
+    /// Hands out no more records until the state was compared with the stored one. A read that is under way does not
+    /// count, because it may have been answered before a reset.
     pub fn check_again(&self) {
         self.state.lock().wanted_checks += 1;
         self.has_work.notify_one();
@@ -245,7 +248,8 @@ impl LedPartition {
             let summary = sharing.states.ask(&self.key, StateOperation::ReadSummary).await?;
             trace.has_finished_records = Trace::of(&summary).has_finished_records;
         }
-        // The offset at which a group begins is stored first. Otherwise a failure would skip records that were delivered.
+        // The offset at which a group begins is stored first. Otherwise a failure would skip records that were
+        // delivered.
         if let Some(change) = loaded.take_changes() {
             trace = Trace::of(&change);
             sharing.states.ask(&self.key, StateOperation::Write(change)).await?;

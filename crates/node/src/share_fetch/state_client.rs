@@ -22,8 +22,8 @@ use tokio::time::sleep;
 
 /// For this long, an operation is repeated if its coordinator is loading or moving.
 const RETRY_FOR: Duration = Duration::from_secs(10);
-/// The same for a share partition that is in use. If an operation fails, all its consumers lose their records, so it must outlast the session of a
-/// broker that hangs, and one more attempt.
+/// The same for a share partition that is in use. If an operation fails, all its consumers lose their records, so it
+/// must outlast the session of a broker that hangs, and one more attempt.
 const RETRY_IN_USE_FOR: Duration = Duration::from_secs(25);
 const BACKOFF: Backoff = Backoff::from_millis(5, 500);
 
@@ -62,8 +62,8 @@ impl StateClient {
         self.ask_since(Instant::now(), key, operation).await
     }
 
-    /// Like `ask`, for one of many operations of a request that began at this time. They share the time for repetitions,
-    /// and all fail once twice that time has passed.
+    /// Like `ask`, for one of many operations of a request that began at this time. They share the time for
+    /// repetitions, and all fail once twice that time has passed.
     pub async fn ask_since(
         &self,
         began: Instant,

@@ -1,6 +1,7 @@
 //! Stops changes of share states once another broker may coordinate their group.
 //!
-//! Share coordinators cannot fence such a change, because a deletion has no epoch, and the epochs of a new group begin again.
+//! Share coordinators cannot fence such a change, because a deletion has no epoch, and the epochs of a new group begin
+//! again.
 
 use crate::coordinator::Host;
 use crate::coordinator::groups::GroupCoordinators;

@@ -1,7 +1,7 @@
 //! Exports the metrics that clients push (KIP-714). Kafka leaves that to a plugin.
 //!
-//! Begin with `ClientMetrics::export`. `otlp.rs` reads the format of the metrics, `table.rs` keeps their latest values for
-//! `/metrics`, and `exporter.rs` sends them on to a collector. Subscriptions are in `session/telemetry.rs`.
+//! Begin with `ClientMetrics::export`. `otlp.rs` reads the format of the metrics, `table.rs` keeps their latest values
+//! for `/metrics`, and `exporter.rs` sends them on to a collector. Subscriptions are in `session/telemetry.rs`.
 
 mod exporter;
 mod otlp;

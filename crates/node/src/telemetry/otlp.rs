@@ -3,17 +3,19 @@
 //! ```text
 //! MetricsData      1: ResourceMetrics…
 //! ResourceMetrics  1: Resource (1: KeyValue…)   2: ScopeMetrics (2: Metric…)…
-//! Metric           1: name   5: Gauge (1: NumberDataPoint…)   7: Sum (1: NumberDataPoint…   2: temporality   3: is monotonic)
+//! Metric           1: name   5: Gauge (1: NumberDataPoint…)
+//!                  7: Sum (1: NumberDataPoint…   2: temporality   3: is monotonic)
 //! NumberDataPoint  2: start time   3: time   4: double   6: integer   7: KeyValue…
 //! KeyValue         1: key   2: AnyValue (1: string   2: bool   3: integer   4: double)
 //! ```
 //!
-//! The fields are read in place. Generated code would build the whole message, which takes a hundred times the size of a
-//! hostile one. All functions return `None` for malformed input.
+//! The fields are read in place. Generated code would build the whole message, which takes a hundred times the size of
+//! a hostile one. All functions return `None` for malformed input.
 
 use compact_str::{CompactString, ToCompactString};
 
-/// Maximum number of data points and of their attributes that are read from one push. Java clients have a few hundred points.
+/// Maximum number of data points and of their attributes that are read from one push. Java clients have a few hundred
+/// points.
 const MAX_POINTS: usize = 5_000;
 const MAX_ATTRIBUTES: usize = 16;
 /// Points with a longer name, or a longer attribute, are dropped.
@@ -97,7 +99,8 @@ fn each<'a>(message: &'a [u8], number: u64, mut visit: impl FnMut(&'a [u8]) -> O
     })
 }
 
-/// The number and the content of a field. As in all of Protocol Buffers, the last one counts, and a missing one is zero.
+/// The number and the content of a field. As in all of Protocol Buffers, the last one counts, and a missing one is
+/// zero.
 fn last(message: &[u8], number: u64) -> Option<(u64, &[u8])> {
     let mut found: (u64, &[u8]) = (0, &[]);
     each_field(message, |field| {
@@ -199,8 +202,8 @@ pub(super) fn resource(data: &[u8]) -> Option<Vec<Attribute<'_>>> {
 
 /// Encodes the points of one client. `labels` replace the client's attributes with the same keys.
 ///
-/// No bytes of the client are copied unread, because a collector refuses the metrics of all clients in a request that it
-/// cannot parse.
+/// No bytes of the client are copied unread, because a collector refuses the metrics of all clients in a request that
+/// it cannot parse.
 pub(super) fn encode(points: &[Point<'_>], resource: &[Attribute<'_>], labels: &[Attribute<'_>]) -> Vec<u8> {
     let is_free = |(key, _): &&Attribute<'_>| labels.iter().all(|(label, _)| label != key);
     let (mut attributes, mut scope) = (Vec::new(), Vec::new());

@@ -1,5 +1,5 @@
-//! Deletes remote segments: moves the log start, records that the deletion has started, deletes, and records that it has
-//! finished.
+//! Deletes remote segments: moves the log start, records that the deletion has started, deletes, and records that it
+//! has finished.
 
 use crate::quorum::current::CurrentMetadata;
 use crate::tiering::{JobError, RemoteLogManager, TieredReplica, blocking};
@@ -63,8 +63,8 @@ impl RemoteLogManager {
         (expiry.log_start > state.log_start || !expiry.deletions.is_empty()).then_some(expiry)
     }
 
-    /// The segments of a deleted topic, once it is this broker's turn. All brokers take turns, because the former replicas
-    /// may be down, or be Kafka's, which try only once.
+    /// The segments of a deleted topic, once it is this broker's turn. All brokers take turns, because the former
+    /// replicas may be down, or be Kafka's, which try only once.
     fn segments_of_deleted(&self, key: PartitionKey) -> Option<Vec<Listed>> {
         let image = self.services.metadata.published.newest();
         let now = self.clock.uptime();
@@ -89,8 +89,9 @@ impl RemoteLogManager {
         };
         // More may have become due while the job was waiting.
         self.retries.lock().insert(key);
-        // A broker with old metadata could take a new topic for a deleted one, itself for the leader, or apply a limit that
-        // was lifted. So it decides again once it has all metadata of that time, and does only what both decisions allow.
+        // A broker with old metadata could take a new topic for a deleted one, itself for the leader, or apply a limit
+        // that was lifted. So it decides again once it has all metadata of that time, and does only what both decisions
+        // allow.
         let current = CurrentMetadata {
             quorum: self.services.controller.quorum.clone(),
             published: self.services.metadata.published.clone(),

@@ -1,5 +1,5 @@
-//! Finds out where a follower begins whose next records the leader has only in remote storage. That is the end of a remote
-//! segment, because only there are the producers known.
+//! Finds out where a follower begins whose next records the leader has only in remote storage. That is the end of a
+//! remote segment, because only there are the producers known.
 
 use crate::broker_pool::partitions::{Leader, check};
 use crate::replication::partition::Partition;

@@ -1,8 +1,8 @@
 //! The background work of tiered storage (KIP-405). `ottla_tier` decides, and `replication/tier.rs` serves requests.
 //!
 //! A partition is visited when its log or its remote segments have changed. The visit tells the log what is copied, and
-//! queues the work of a leader: `copy` and `expiry`. `follower` finds out where a replica begins that lacks records which
-//! the leader no longer has. Each of these has its own queue, so none waits for another.
+//! queues the work of a leader: `copy` and `expiry`. `follower` finds out where a replica begins that lacks records
+//! which the leader no longer has. Each of these has its own queue, so none waits for another.
 //!
 //! Jobs keep no state. Each looks at the log and at `metadata_topic` anew, and one that fails is repeated after
 //! `remote.log.manager.task.interval.ms`.

@@ -1,6 +1,7 @@
 //! Turns Avro's binary encoding into its JSON encoding, except that [logical types](super::logical) are converted.
 //!
-//! An item can take no bytes of the record, but it always adds to the output. So the limit of the output ends every loop.
+//! An item can take no bytes of the record, but it always adds to the output. So the limit of the output ends every
+//! loop.
 
 use super::deeper;
 use super::logical::{Decimal, Logical, decimal_text, duration_text};

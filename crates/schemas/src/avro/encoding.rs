@@ -42,7 +42,8 @@ pub(super) fn encode(model: &Model, reduced: &Schema, json: &Json, budget: &Budg
 struct Converter<'a> {
     model: &'a Model,
     budget: &'a Budget,
-    /// In a default, logical types do not count. A union's value has no wrapper there, and gets the first branch that fits.
+    /// In a default, logical types do not count. A union's value has no wrapper there, and gets the first branch that
+    /// fits.
     in_default: bool,
 }
 

@@ -1,4 +1,5 @@
-//! A parsed schema. Named types refer to each other by index, so cycles and long chains need no recursion to be dropped.
+//! A parsed schema. Named types refer to each other by index, so cycles and long chains need no recursion to be
+//! dropped.
 
 use super::syntax::{Json, Members};
 

@@ -1,8 +1,8 @@
 //! OAuth identity providers: verifies tokens with the keys that they publish, and gets tokens for clients.
 //!
 //! This is what the SASL mechanism OAUTHBEARER needs. For the server's side, begin with `issuer`, which caches the
-//! provider's keys, and `jwt`, which checks a token. For the client's side, begin with `token_cache`, which keeps a token
-//! fresh, and `retriever`, which fetches it.
+//! provider's keys, and `jwt`, which checks a token. For the client's side, begin with `token_cache`, which keeps a
+//! token fresh, and `retriever`, which fetches it.
 
 pub(crate) mod assertion;
 pub mod client_settings;

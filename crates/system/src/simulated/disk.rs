@@ -2,10 +2,10 @@
 //!
 //! The files are real ones. A flush (`sync_data`, `sync_all`) stores the current content of a file, or the names in a
 //! directory. After a power failure, each difference to the stored state may be kept or lost independently. This
-//! applies to each 4 KiB page or 512-byte sector of a file, to its length, and to each file or directory that was created, renamed or
-//! removed. So only flushes have to be reported to this module, not changes. As with ext4 and XFS, a rename is
-//! atomic, and a flushed file keeps its content under whichever name survives. Sometimes the system also writes
-//! changes without a flush (`write_back`).
+//! applies to each 4 KiB page or 512-byte sector of a file, to its length, and to each file or directory that was
+//! created, renamed or removed. So only flushes have to be reported to this module, not changes. As with ext4 and XFS,
+//! a rename is atomic, and a flushed file keeps its content under whichever name survives. Sometimes the system also
+//! writes changes without a flush (`write_back`).
 
 use crate::locks::Mutex;
 use crate::simulated::hosts::HostId;

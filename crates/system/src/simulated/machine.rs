@@ -48,7 +48,8 @@ impl RuntimeHandle {
     }
 }
 
-/// There is only one thread, so the function runs without interruption. On a slow host, other tasks run before and after it.
+/// There is only one thread, so the function runs without interruption. On a slow host, other tasks run before and
+/// after it.
 pub fn spawn_blocking<T: Send + 'static>(act: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
     spawn(slowly(act))
 }

@@ -1,5 +1,5 @@
-//! Finds the aborted transactions of a block. Each is listed in the segment that has its marker, which may be much later,
-//! and may still be local.
+//! Finds the aborted transactions of a block. Each is listed in the segment that has its marker, which may be much
+//! later, and may still be local.
 
 use crate::memory::Reservation;
 use crate::reader::block::Block;
@@ -28,7 +28,8 @@ pub struct AbortedList {
 }
 
 impl AbortedList {
-    /// Adds those that overlap these offsets and have their marker below `end`. Returns whether no later one can overlap.
+    /// Adds those that overlap these offsets and have their marker below `end`. Returns whether no later one can
+    /// overlap.
     pub fn collect(&self, offsets: Range<Offset>, end: Offset, found: &mut Vec<AbortedTxn>) -> bool {
         let first = self.transactions.partition_point(|txn| txn.last_offset < offsets.start);
         self.transactions[first..]

@@ -1,7 +1,7 @@
 //! Keeps what was read from the store, within a limit on memory.
 //!
-//! A reader never waits here. It starts a load, and is woken when that has ended. So a load that takes longer than a fetch
-//! may wait still serves the next fetch, and readers of the same records share it.
+//! A reader never waits here. It starts a load, and is woken when that has ended. So a load that takes longer than a
+//! fetch may wait still serves the next fetch, and readers of the same records share it.
 
 use crate::memory::{Memory, Reservation};
 use crate::store::StoreError;
@@ -91,7 +91,8 @@ impl<K: Copy + Ord + Send + 'static, V: Send + Sync + 'static> Cache<K, V> {
         })
     }
 
-    /// Without a `waker`, this only prepares for a later read. An error goes to one reader, and the next one tries again.
+    /// Without a `waker`, this only prepares for a later read. An error goes to one reader, and the next one tries
+    /// again.
     pub fn get(
         self: &Arc<Self>,
         key: K,
@@ -131,7 +132,8 @@ impl<K: Copy + Ord + Send + 'static, V: Send + Sync + 'static> Cache<K, V> {
         true
     }
 
-    /// How many values to load after this one, if the caller is its first reader. The window grows while readers have to wait.
+    /// How many values to load after this one, if the caller is its first reader. The window grows while readers have
+    /// to wait.
     pub fn take_window(&self, key: K) -> Option<usize> {
         let mut entries = self.entries.lock();
         let Some(entry) = entries.get_mut(&key) else {

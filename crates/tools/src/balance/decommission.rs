@@ -120,7 +120,8 @@ impl Decommission {
         report::refuse(&self.execution.carry_out(first).await?)?;
         let mut announced = BTreeSet::new();
         while !self.brokers.is_empty() {
-            // The controllers of Kafka 4.3 let assignments by hand ignore a cordon, so new replicas may turn up until the end.
+            // The controllers of Kafka 4.3 let assignments by hand ignore a cordon, so new replicas may turn up until
+            // the end.
             self.execution.refresh(PAUSE).await?;
             self.cordon().await?;
             let plan = plan(&self.execution.snapshot.cluster, &self.execution.goal);

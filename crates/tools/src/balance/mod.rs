@@ -1,7 +1,8 @@
 //! `ottla balance` and `ottla decommission`: move replicas with Kafka's admin requests. The crate `balance` decides.
 //!
 //! The cluster holds all state: cordons, running moves and throttles. So a command may end at any moment, and the next
-//! one continues. Begin with `execution.rs`, whose loop reads a `snapshot.rs`, takes a step, and adjusts `throttles.rs`.
+//! one continues. Begin with `execution.rs`, whose loop reads a `snapshot.rs`, takes a step, and adjusts
+//! `throttles.rs`.
 
 pub mod decommission;
 mod execution;

@@ -146,8 +146,8 @@ fn check(options: &Options) -> Result<Option<i32>, ToolExit> {
     Ok(partition)
 }
 
-/// The names under which `--command-property` and `--command-config` were given. `old_config` is the deprecated name of the
-/// second one.
+/// The names under which `--command-property` and `--command-config` were given. `old_config` is the deprecated name of
+/// the second one.
 pub fn renamed_options<'n>(options: &Options, old_config: &'n str) -> Result<(&'n str, &'n str), ToolExit> {
     let names = [
         ("consumer-property", "command-property"),

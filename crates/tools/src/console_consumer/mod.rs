@@ -153,7 +153,8 @@ impl<'f> Printer<'f> {
         }
         while self.ended.is_none() {
             let polled = tokio::select! {
-                // A share consumer that is interrupted at the start of a poll loses the acknowledgements of the previous one.
+                // A share consumer that is interrupted at the start of a poll loses the acknowledgements of the
+                // previous one.
                 biased;
                 number = &mut signal => Err(number),
                 polled = consumer.poll(Instant::now() + self.timeout, self) => Ok(polled),

@@ -1,4 +1,5 @@
-//! Checks that all log dirs are online, have free space, and keep up. `integrity.rs` and `tiers.rs` examine the same responses.
+//! Checks that all log dirs are online, have free space, and keep up. `integrity.rs` and `tiers.rs` examine the same
+//! responses.
 
 use crate::doctor::cluster::{Brokers, Cluster, config_value};
 use crate::doctor::report::Finding;

@@ -2,8 +2,8 @@
 //!
 //! The usual sequence is `--generate` for a plan, `--execute` to start it, and `--verify` until it is complete. Each of
 //! these actions, and `--cancel`, has a file. They share `plan.rs` for the JSON, `moves.rs` for moves between brokers
-//! (KIP-455), `dirs.rs` for moves between log dirs (KIP-113), and `throttles.rs`. `copied.rs` measures the progress, which
-//! Kafka's tool does not.
+//! (KIP-455), `dirs.rs` for moves between log dirs (KIP-113), and `throttles.rs`. `copied.rs` measures the progress,
+//! which Kafka's tool does not.
 
 mod arguments;
 mod cancel;

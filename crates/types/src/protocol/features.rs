@@ -119,7 +119,8 @@ impl Features {
         })
     }
 
-    /// The finalized features that are switched on and that this node does not have, or not at that level, sorted by name.
+    /// The finalized features that are switched on and that this node does not have, or not at that level, sorted by
+    /// name.
     fn missing<'a>(&self, finalized: impl Iterator<Item = (&'a str, i16)>) -> impl Iterator<Item = (&'a str, i16)> {
         let known = |(name, level): &(&str, i16)| {
             *level <= 0

@@ -46,7 +46,8 @@ pub struct Chunk {
 struct BegunBatch {
     plain: Vec<u8>,
     cursor: RecordCursor,
-    /// The offset after the last record that was passed on. A caller that wants that record again cannot use the cursor.
+    /// The offset after the last record that was passed on. A caller that wants that record again cannot use the
+    /// cursor.
     position: Offset,
 }
 
@@ -81,8 +82,9 @@ impl Chunk {
         batches(&self.records).last().map(|batch| batch.header.next_offset())
     }
 
-    /// Passes the records from `position` on to `visit`, until it returns `false`. A corrupt batch is an error only if it comes
-    /// first, so that the records before it can be committed. Otherwise the call ends there, and `is_all` is not set.
+    /// Passes the records from `position` on to `visit`, until it returns `false`. A corrupt batch is an error only if
+    /// it comes first, so that the records before it can be committed. Otherwise the call ends there, and `is_all` is
+    /// not set.
     pub fn read(
         &mut self,
         mut position: Offset,
@@ -198,7 +200,8 @@ impl AbortedTransactions {
     }
 }
 
-/// Passes the records of a batch to `visit` until it returns `false`. Returns what a later call needs to go on from there.
+/// Passes the records of a batch to `visit` until it returns `false`. Returns what a later call needs to go on from
+/// there.
 fn read_batch<'a>(
     batch: &Batch<'a>,
     begun: Option<BegunBatch>,

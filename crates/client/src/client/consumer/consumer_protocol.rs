@@ -244,7 +244,8 @@ impl HeartbeatTask {
                     if answer.assignment.is_some() {
                         break;
                     }
-                    // The coordinator repeats the assignment only for a whole heartbeat. If the queue is full, the next beat asks.
+                    // The coordinator repeats the assignment only for a whole heartbeat. If the queue is full, the next
+                    // beat asks.
                     if self.lacks_names {
                         let _ = self.events.try_send(ConsumerEvent::Group);
                     }

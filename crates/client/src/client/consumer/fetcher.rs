@@ -14,7 +14,8 @@ use std::io;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-/// Last version of Fetch that only a leader answers. A former leader that copies the log anew would call valid offsets out of range.
+/// Last version of Fetch that only a leader answers. A former leader that copies the log anew would call valid offsets
+/// out of range.
 const NEWEST: i16 = 10;
 
 /// The position from which one partition is fetched.

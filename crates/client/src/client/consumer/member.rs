@@ -31,7 +31,8 @@ impl Epoch {
     }
 }
 
-/// The broker that coordinates the group. All clones share it, because usually the heartbeat task notices first that it has moved.
+/// The broker that coordinates the group. All clones share it, because usually the heartbeat task notices first that it
+/// has moved.
 #[derive(Clone)]
 pub struct Coordinator {
     group: CompactString,

@@ -143,14 +143,16 @@ pub struct Consumer {
     stale: bool,
     /// Whether a broker that the metadata names as a leader has contradicted it.
     has_stale_leader: bool,
-    /// How long a leader may take to check positions, while no other partition is read. It doubles if that was too short.
+    /// How long a leader may take to check positions, while no other partition is read. It doubles if that was too
+    /// short.
     time_to_check: Duration,
-    /// How long `poll` may take to join the group and to find positions, even beyond its deadline. Callers with short deadlines set
-    /// this, because an interrupted step has to begin again.
+    /// How long `poll` may take to join the group and to find positions, even beyond its deadline. Callers with short
+    /// deadlines set this, because an interrupted step has to begin again.
     pub time_to_prepare: Duration,
     /// Time of the last automatic commit, whether or not it succeeded.
     committed: Instant,
-    /// The automatic commit that is under way. It returns its client, so that the next one can use the same connections.
+    /// The automatic commit that is under way. It returns its client, so that the next one can use the same
+    /// connections.
     committing: Tasks<Client>,
     /// Where the records of the latest `poll` began.
     polled_from: Option<Position>,
@@ -266,15 +268,16 @@ impl Consumer {
         }
     }
 
-    /// Goes back to before the records of the latest `poll`, because they could not be processed. They are not committed then.
+    /// Goes back to before the records of the latest `poll`, because they could not be processed. They are not
+    /// committed then.
     pub fn undo_poll(&mut self) {
         if let Some(from) = self.polled_from.take() {
             self.seek(&from.topic, from.partition, from.offset, from.read_epoch);
         }
     }
 
-    /// Passes records to `visit` until it returns `false`, `max.poll.records` are reached, or all records of one response are read.
-    /// Returns the number of records, which is 0 if none arrived in time.
+    /// Passes records to `visit` until it returns `false`, `max.poll.records` are reached, or all records of one
+    /// response are read. Returns the number of records, which is 0 if none arrived in time.
     pub async fn poll(
         &mut self,
         until: Instant,
@@ -545,7 +548,8 @@ impl Consumer {
         }
     }
 
-    /// Handles the fetched data of a partition, unless the consumer's position or the leader has changed in the meantime.
+    /// Handles the fetched data of a partition, unless the consumer's position or the leader has changed in the
+    /// meantime.
     fn take(&mut self, broker: NodeId, asked: &FetchFrom, response: PartitionData) -> Result<(), ClientError> {
         let topic = &asked.topic;
         let index = asked.partition;

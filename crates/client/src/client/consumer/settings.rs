@@ -104,7 +104,8 @@ impl ConsumerSettings {
         })
     }
 
-    /// Like `new`, but refuses the keys that do not apply to share groups. The broker's group configs replace most of them.
+    /// Like `new`, but refuses the keys that do not apply to share groups. The broker's group configs replace most of
+    /// them.
     pub fn for_share_group(bootstrap: &str, given: &Properties) -> Result<ConsumerSettings, ConfigError> {
         let others = [
             "auto.offset.reset",

@@ -1,7 +1,7 @@
 //! A member of a share group that reads one topic (KIP-932).
 //!
-//! It has no background tasks. `poll` sends the heartbeats, and asks the leaders of the assigned partitions one after the
-//! other. Acknowledgements go with the next request to their broker.
+//! It has no background tasks. `poll` sends the heartbeats, and asks the leaders of the assigned partitions one after
+//! the other. Acknowledgements go with the next request to their broker.
 
 use crate::client::consumer::chunk::{Chunk, FetchedRecord};
 use crate::client::consumer::consumer_protocol::new_id;
@@ -88,8 +88,8 @@ impl ShareConsumer {
         })
     }
 
-    /// Passes the next records to `visit`, and returns their number. That is 0 only if none arrived in time. The next call
-    /// sends their outcomes.
+    /// Passes the next records to `visit`, and returns their number. That is 0 only if none arrived in time. The next
+    /// call sends their outcomes.
     pub async fn poll(&mut self, until: Instant, visit: &mut Visitor<'_>) -> Result<usize, ClientError> {
         loop {
             if self.next_heartbeat <= Instant::now() {
@@ -400,7 +400,8 @@ mod tests {
     use crate::client::consumer::chunk::tests::batch;
     use ottla_messages::share_fetch_response::AcquiredRecords;
 
-    /// Accepts all records in these ranges. Returns whether that has worked, and the first offset, last offset and type of each outcome.
+    /// Accepts all records in these ranges. Returns whether that has worked, and the first offset, last offset and type
+    /// of each outcome.
     fn accept(bytes: Vec<u8>, ranges: &[(Offset, Offset)]) -> (bool, Vec<(Offset, Offset, i8)>) {
         let acquired = ranges.iter().map(|&(first_offset, last_offset)| AcquiredRecords {
             first_offset,

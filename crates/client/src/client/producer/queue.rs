@@ -70,7 +70,8 @@ impl Batch {
         bytes
     }
 
-    /// Splits the batch into two halves, for a broker that does not accept its size. They keep the position of this batch.
+    /// Splits the batch into two halves, for a broker that does not accept its size. They keep the position of this
+    /// batch.
     pub fn split(&mut self) -> [Batch; 2] {
         let bytes = self.bytes(None, Compression::NONE, false);
         let middle = self.marks.len() / 2;
@@ -177,10 +178,11 @@ pub struct Queue {
     pub in_flight: usize,
     /// Set after a failure. Nothing is sent before this time, or while other batches are in flight.
     paused: Option<Instant>,
-    /// Whether several numbered batches may be in flight. At first the partition accepts any sequence number, so the second batch
-    /// could overtake a first one that is refused.
+    /// Whether several numbered batches may be in flight. At first the partition accepts any sequence number, so the
+    /// second batch could overtake a first one that is refused.
     pub may_pipeline: bool,
-    /// The id and epoch to which the sequence numbers belong. Each partition checks them on its own, so queues may differ in this.
+    /// The id and epoch to which the sequence numbers belong. Each partition checks them on its own, so queues may
+    /// differ in this.
     pub identity: Option<Identity>,
     /// A sequence number is missing for good, so no further ones are used before the queue has a new epoch.
     pub has_gap: bool,
@@ -209,8 +211,8 @@ impl Queue {
         }
     }
 
-    /// A new leader gets nothing while batches are in flight to the old one. A broker remembers only the last five batches, so it
-    /// could not recognize their retries otherwise.
+    /// A new leader gets nothing while batches are in flight to the old one. A broker remembers only the last five
+    /// batches, so it could not recognize their retries otherwise.
     pub fn set_leader(&mut self, leader: Option<NodeId>, now: Instant) {
         if std::mem::replace(&mut self.leader, leader) != leader && self.in_flight > 0 {
             self.paused.get_or_insert(now);
@@ -295,8 +297,8 @@ impl Queue {
         self.paused = self.paused.max(Some(from));
         let place = self.waiting.partition_point(|other| other.order < batch.order);
         self.waiting.insert(place, batch);
-        // No broker can have stored a batch after one that it has not stored. If these kept their numbers, the producer would
-        // wait for them before it raises its epoch, and they would wait for the batch that needs the new epoch.
+        // No broker can have stored a batch after one that it has not stored. If these kept their numbers, the producer
+        // would wait for them before it raises its epoch, and they would wait for the batch that needs the new epoch.
         let later = self.waiting.iter_mut().skip_while(|batch| batch.is_numbered());
         later.for_each(Batch::forget_number);
     }
@@ -311,7 +313,8 @@ impl Queue {
         self.in_flight + self.waiting.iter().filter(|batch| batch.is_numbered()).count()
     }
 
-    /// After a gap, starts again at sequence number 0 once no numbered batch is left. Returns whether it did; the queue then needs a new epoch.
+    /// After a gap, starts again at sequence number 0 once no numbered batch is left. Returns whether it did; the queue
+    /// then needs a new epoch.
     pub fn renumber(&mut self) -> bool {
         let is_due = self.has_gap && self.numbered() == 0;
         if is_due {

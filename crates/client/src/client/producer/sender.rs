@@ -1,7 +1,8 @@
 //! Sends batches to one broker. Several requests can be in flight at the same time.
 //!
-//! Responses arrive in the order of the requests. Each batch then has one of three fates, which `Sender::settle_or_retry`
-//! decides: it is delivered, it goes back to its queue for another attempt, or it has failed for good.
+//! Responses arrive in the order of the requests. Each batch then has one of three fates, which
+//! `Sender::settle_or_retry` decides: it is delivered, it goes back to its queue for another attempt, or it has failed
+//! for good.
 
 use crate::client::failure::ClientError;
 use crate::client::link::Link;
@@ -176,8 +177,8 @@ impl Sender {
         }
     }
 
-    /// Writes a request. A broker that throttles this producer does not read it, and says so in the response to an earlier request.
-    /// So the write times out only if no response has arrived either.
+    /// Writes a request. A broker that throttles this producer does not read it, and says so in the response to an
+    /// earlier request. So the write times out only if no response has arrived either.
     async fn write(
         &mut self,
         link: &mut Link,

@@ -29,7 +29,8 @@ pub struct SendState {
     pub addresses: BTreeMap<NodeId, Address>,
     /// Uncompressed size of all batches whose result has not been reported yet.
     buffered: usize,
-    /// The id and latest epoch. `None` until InitProducerId has been answered, and always for a producer that is not idempotent.
+    /// The id and latest epoch. `None` until InitProducerId has been answered, and always for a producer that is not
+    /// idempotent.
     pub identity: Option<Identity>,
     /// Whether a flush is waiting. Batches then do not linger.
     pub is_flushing: bool,
@@ -48,8 +49,8 @@ pub struct SendState {
 pub struct Topic {
     /// Indexes in `SendState::queues`, by partition.
     queues: Vec<usize>,
-    /// Number of partitions. It is less than that of `queues` if the topic was created again with fewer. The other queues stay, because
-    /// that news may be outdated, and a new queue would repeat their sequence numbers.
+    /// Number of partitions. It is less than that of `queues` if the topic was created again with fewer. The other
+    /// queues stay, because that news may be outdated, and a new queue would repeat their sequence numbers.
     count: usize,
     /// An error from the metadata. The next `send` to this topic returns and clears it.
     pub failure: Option<ClientError>,
@@ -226,8 +227,8 @@ impl SendState {
         waiting.map(|queue| (queue.topic.clone(), queue.partition)).collect()
     }
 
-    /// Gives a new epoch to the queues that begin their sequence numbers again, so that brokers refuse late requests with the old
-    /// ones (KIP-360). After the last epoch, the keeper gets a new producer id.
+    /// Gives a new epoch to the queues that begin their sequence numbers again, so that brokers refuse late requests
+    /// with the old ones (KIP-360). After the last epoch, the keeper gets a new producer id.
     pub fn renew(&mut self) {
         let mut is_needed = false;
         for queue in &mut self.queues {
@@ -276,7 +277,8 @@ impl SendState {
             let queue = topic.queues.get(place).and_then(|index| self.queues.get_mut(*index));
             let Some(queue) = queue else { continue };
             topic.count = topic.count.max(place + 1);
-            // A broker that is cut off from the controllers names old leaders. A new topic of the same name has lower epochs, too.
+            // A broker that is cut off from the controllers names old leaders. A new topic of the same name has lower
+            // epochs, too.
             let (id, epoch) = queue.leader_since;
             if id != Uuid::ZERO && id == response.topic_id && epoch > partition.leader_epoch {
                 self.stale |= queue.leader.is_none();

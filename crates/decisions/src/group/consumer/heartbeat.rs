@@ -223,7 +223,8 @@ impl ConsumerGroup {
         Refusal::unknown_member(&self.id, id)
     }
 
-    /// Refuses a new member if the group has reached `group.consumer.max.size`. A static member that returns is not new.
+    /// Refuses a new member if the group has reached `group.consumer.max.size`. A static member that returns is not
+    /// new.
     pub(super) fn refuse_if_full(
         &mut self,
         world: &CoordinatorInputs,

@@ -18,12 +18,13 @@ const BAD_COUNT: &str = "invalid repeat count";
 const MAX_REPEAT: u32 = 1000;
 /// Maximum size of a compiled pattern. It bounds the time and memory that a client's pattern can cost.
 const MAX_BYTES: usize = 1 << 20;
-/// To ignore case in a Unicode class, the engine looks at each of its characters, which may take 50 ms. `MAX_BYTES` applies
-/// only afterwards.
+/// To ignore case in a Unicode class, the engine looks at each of its characters, which may take 50 ms. `MAX_BYTES`
+/// applies only afterwards.
 const MAX_FOLDED: usize = 8;
 /// Without that, each such class still takes 16 KB before `MAX_BYTES` applies.
 const MAX_CLASSES: usize = 500;
-/// Matching takes memory for each capturing group in each state, which `MAX_BYTES` does not count. Only named groups capture here.
+/// Matching takes memory for each capturing group in each state, which `MAX_BYTES` does not count. Only named groups
+/// capture here.
 const MAX_NAMED: usize = 32;
 const NESTED: &str = "invalid nested repetition operator";
 

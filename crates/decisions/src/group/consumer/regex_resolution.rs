@@ -47,8 +47,8 @@ impl RegexResolution {
         self.patterns.is_empty()
     }
 
-    /// Returns the next results to write: at least one, and at most `room` bytes together with a record for the group's epoch.
-    /// Empty when everything is written.
+    /// Returns the next results to write: at least one, and at most `room` bytes together with a record for the group's
+    /// epoch. Empty when everything is written.
     pub fn next_piece(&mut self, group: &str, room: usize) -> Vec<ResolvedRegex> {
         let around_record = AROUND_RECORD + group.len();
         let mut left = room.saturating_sub(around_record);

@@ -18,8 +18,8 @@ use std::sync::Arc;
 /// Minimum time between two rounds of matching for one group.
 const MIN_INTERVAL_MS: i64 = 10_000;
 
-/// Replaces the group's metadata hash when matches have changed, so that the next comparison increases the group epoch. It is in the
-/// log because the group may be loaded again before all matches are written.
+/// Replaces the group's metadata hash when matches have changed, so that the next comparison increases the group epoch.
+/// It is in the log because the group may be loaded again before all matches are written.
 const OUTDATED_HASH: i64 = -1;
 
 /// How a heartbeat has changed the member's pattern.

@@ -135,8 +135,9 @@ impl Remains {
     }
 }
 
-/// Refuses a commit whose topics were looked up before one of them was deleted. The offset would either outlive the removal of
-/// that topic's offsets, or be removed although it is meant for a new topic of that name. The client tries again.
+/// Refuses a commit whose topics were looked up before one of them was deleted. The offset would either outlive the
+/// removal of that topic's offsets, or be removed although it is meant for a new topic of that name. The client tries
+/// again.
 pub(super) fn check_topics(image: &Image, mut ids: impl Iterator<Item = Uuid>) -> Result<(), ErrorCode> {
     let are_known = ids.all(|id| id == Uuid::ZERO || image.topic_by_id(id).is_some());
     are_known.then_some(()).ok_or(ErrorCode::CoordinatorLoadInProgress)

@@ -60,8 +60,8 @@ impl Groups {
             }
             let are_all = self.offsets.count(id) == keys.len() && group.is_empty() && !is_pending;
             let group_itself = if are_all { group.tombstones() } else { Vec::new() };
-            // Records that do not fit into the batch are written in the next step. Those of the group itself stay together, because
-            // the next step would not find a group that is half deleted.
+            // Records that do not fit into the batch are written in the next step. Those of the group itself stay
+            // together, because the next step would not find a group that is half deleted.
             let fits = |(topic, partition): &&(&CompactString, PartitionId)| {
                 context.record_if_it_fits(tombstone(id, topic, *partition))
             };

@@ -149,7 +149,8 @@ impl ShareGroup {
 }
 
 impl Groups {
-    /// Applies a record of a share group. Creates the group with its first record, and removes it with its last tombstone.
+    /// Applies a record of a share group. Creates the group with its first record, and removes it with its last
+    /// tombstone.
     pub(in crate::group) fn apply_to_share_group(&mut self, record: &Record) {
         let (id, has_value) = match record {
             Record::ShareGroup(key, value) => (&key.group_id, value.is_some()),

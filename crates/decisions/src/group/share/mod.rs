@@ -55,11 +55,12 @@ pub struct ShareGroup {
     membership: Membership<Member, PartitionSet>,
     partitions: StatePartitions,
     // The remaining fields are not stored.
-    /// The partitions that each new topic had, until they have their states. A later coordinator does not know them, and
-    /// would rather deliver old records than skip new ones.
+    /// The partitions that each new topic had, until they have their states. A later coordinator does not know them,
+    /// and would rather deliver old records than skip new ones.
     first_partitions: PartitionSet,
     hashes: TopicHashes,
-    /// The offset of the metadata image with which a heartbeat found nothing to do for the group, unless it has changed.
+    /// The offset of the metadata image with which a heartbeat found nothing to do for the group, unless it has
+    /// changed.
     settled_at: Option<Offset>,
     /// Until this time, the partitions that are being initialized are not asked for again.
     initializing_until: Uptime,

@@ -1,7 +1,7 @@
 //! Which partitions of a share group have a state in the share coordinator.
 //!
-//! The group notes its intention first. Then the broker asks the share coordinators, and reports back. So a state is never
-//! forgotten, even if the broker fails in between.
+//! The group notes its intention first. Then the broker asks the share coordinators, and reports back. So a state is
+//! never forgotten, even if the broker fails in between.
 
 use crate::group::Groups;
 use crate::group::context::CommandContext;
@@ -29,7 +29,8 @@ pub enum PartitionsChange {
     Initialized(PartitionSet),
     /// Some partitions could not be initialized, so the next heartbeat may try again.
     NotInitialized,
-    /// The states of these topics, or of all, are about to be deleted. The group must be empty. Returns their partitions.
+    /// The states of these topics, or of all, are about to be deleted. The group must be empty. Returns their
+    /// partitions.
     BeginDelete(Option<BTreeSet<Uuid>>),
     Deleted(BTreeSet<Uuid>),
 }
@@ -181,7 +182,8 @@ impl ShareGroup {
         })
     }
 
-    /// Of these partitions without a state, returns those that their topic did not have when the group began to read it.
+    /// Of these partitions without a state, returns those that their topic did not have when the group began to read
+    /// it.
     pub(super) fn added_among(&mut self, partitions: &PartitionSet) -> PartitionSet {
         let StatePartitions {
             initializing,

@@ -1,7 +1,7 @@
 //! Finds the member that sends a heartbeat, or admits a new one.
 //!
-//! A static member has an instance id. When it restarts, it joins with a new member id, and gets the tasks of its old one
-//! without a rebalance.
+//! A static member has an instance id. When it restarts, it joins with a new member id, and gets the tasks of its old
+//! one without a rebalance.
 
 use crate::group::context::CommandContext;
 use crate::group::membership::{JOIN, LEAVE_FOR_NOW, Refusal};

@@ -245,8 +245,9 @@ impl StreamsGroup {
         }
     }
 
-    /// Whether the response must have the member's tasks. A member that has missed a response reports its old tasks once,
-    /// and would keep them forever, as it does with Kafka. So they are repeated if it does not report the new ones soon.
+    /// Whether the response must have the member's tasks. A member that has missed a response reports its old tasks
+    /// once, and would keep them forever, as it does with Kafka. So they are repeated if it does not report the new
+    /// ones soon.
     fn needs_tasks(
         &mut self,
         context: &CommandContext<'_>,

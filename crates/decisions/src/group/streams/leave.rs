@@ -41,7 +41,8 @@ impl StreamsGroup {
         })
     }
 
-    /// A static member keeps its tasks until its session ends. Its successor may commit for them from its first epoch on.
+    /// A static member keeps its tasks until its session ends. Its successor may commit for them from its first epoch
+    /// on.
     fn leave_for_now(&self, context: &mut CommandContext<'_>, member: &Member) -> Result<(), ErrorCode> {
         let standing = CurrentTasks {
             epoch: LEAVE_FOR_NOW,

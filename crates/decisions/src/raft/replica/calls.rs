@@ -74,8 +74,8 @@ impl Calls {
         let call = self.in_flight.remove(position);
         let before = self.backoffs.get(&call.lane);
         let failures = before.map_or(0, |before| (before.failures + 1).min(MAX_DOUBLINGS));
-        // A fetch fails once after the process was suspended. The uptime then stands still for some seconds, so any delay would
-        // leave this node with old metadata for that long.
+        // A fetch fails once after the process was suspended. The uptime then stands still for some seconds, so any
+        // delay would leave this node with old metadata for that long.
         let is_urgent = call.lane == Lane::Fetch && before.is_none();
         let delay = retry_backoff_ms.max(1).saturating_mul(1 << failures);
         let until = if is_urgent { now } else { now + delay };

@@ -194,7 +194,8 @@ pub struct Status {
     pub leader: Option<NodeId>,
     /// Whether this node leads, or its leader has answered within the fetch timeout.
     pub has_live_leader: bool,
-    /// All records that were committed before this time are below `committed`. For an only voter, that holds at any time.
+    /// All records that were committed before this time are below `committed`. For an only voter, that holds at any
+    /// time.
     pub current_as_of: Option<Uptime>,
     pub voted: Option<ReplicaKey>,
     pub log_end: LogEnd,

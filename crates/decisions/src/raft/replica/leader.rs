@@ -246,7 +246,8 @@ impl Replica {
             && self.log.voters_offset() < Some(self.committed)
     }
 
-    /// When a majority of the voters has last followed this leader. `own` is the time that counts for the leader itself.
+    /// When a majority of the voters has last followed this leader. `own` is the time that counts for the leader
+    /// itself.
     pub(super) fn last_majority(&self, leading: &Leading, own: Uptime) -> Option<Uptime> {
         self.voters().reached_by_majority(|voter| {
             let follower = leading.followers.get(&voter.voter_id);

@@ -35,9 +35,9 @@
 //! A message with a higher epoch makes every role a follower or unattached. An observer is a follower or unattached,
 //! and starts no election.
 //!
-//! `roles.rs` has these transitions, `election.rs` the votes, and `quorum_epoch.rs` BeginQuorumEpoch and EndQuorumEpoch.
-//! `leader.rs` commits, `fetch_handler.rs` answers fetches, and `follower.rs` sends them. `membership.rs` and
-//! `update_voter.rs` change the voter set on the leader, and `auto_join.rs` asks for such changes.
+//! `roles.rs` has these transitions, `election.rs` the votes, and `quorum_epoch.rs` BeginQuorumEpoch and
+//! EndQuorumEpoch. `leader.rs` commits, `fetch_handler.rs` answers fetches, and `follower.rs` sends them.
+//! `membership.rs` and `update_voter.rs` change the voter set on the leader, and `auto_join.rs` asks for such changes.
 //!
 //! # Differences from Kafka
 //!

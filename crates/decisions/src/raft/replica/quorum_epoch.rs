@@ -92,8 +92,8 @@ impl Replica {
                 (&begin.cluster_id, begin.voter_id, named, epoch)
             }
             Request::Vote(vote) => {
-                // A voter that was removed while it was away still asks the voters of its time. It may have learned the current
-                // epoch, but its log is older and shorter.
+                // A voter that was removed while it was away still asks the voters of its time. It may have learned the
+                // current epoch, but its log is older and shorter.
                 let end = self.log.end_for_votes();
                 let claim = only_partition!(vote).filter(|claim| {
                     let is_behind = claim.last_offset_epoch < end.epoch && claim.last_offset < end.offset;

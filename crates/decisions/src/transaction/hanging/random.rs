@@ -1,5 +1,5 @@
-//! A producer writes random transactions while its coordinator's log is compacted. Then the coordinator is asked about each
-//! of them as if its marker had been lost. It may not know the answer, but it must never give a wrong one.
+//! A producer writes random transactions while its coordinator's log is compacted. Then the coordinator is asked about
+//! each of them as if its marker had been lost. It may not know the answer, but it must never give a wrong one.
 
 use crate::transaction::testing::{Driver, TIMEOUT_MS, with_transaction_version};
 use crate::transaction::{Command, ExpectedOutcome, OWN_EPOCHS, OpenTransaction, Producer, Reply, SHARED_EPOCH};

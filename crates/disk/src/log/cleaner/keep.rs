@@ -69,14 +69,14 @@ impl Round<'_> {
         !self.is_dirty(header) && header.delete_horizon().is_some_and(self.has_passed)
     }
 
-    /// Whether this replica has not compacted the batch yet. A delete horizon in it was then set by another replica or by a client.
-    /// It does not count, because readers may have got the deleted values here only a moment ago.
+    /// Whether this replica has not compacted the batch yet. A delete horizon in it was then set by another replica or
+    /// by a client. It does not count, because readers may have got the deleted values here only a moment ago.
     fn is_dirty(&self, header: &BatchHeader) -> bool {
         header.last_offset() >= self.first_dirty
     }
 
-    /// How to set the delete horizon of a batch. The time of a tombstone begins only in the round that maps it, and so removes the
-    /// old values.
+    /// How to set the delete horizon of a batch. The time of a tombstone begins only in the round that maps it, and so
+    /// removes the old values.
     pub fn filter(&self, header: &BatchHeader, batch_retention: BatchRetention, horizon: Timestamp) -> Filter {
         let is_due =
             header.last_offset() <= self.map.latest() && (self.is_dirty(header) || batch_retention.idle_marker);

@@ -4,8 +4,8 @@
 //! the records to keep into new segments, and replaces the old ones. Reads and writes go on meanwhile: readers keep the
 //! files that they have open.
 //!
-//! `selection` selects the log, and `choice` the part of it. This file runs the round, with `offset_map`, `transactions`
-//! and `keep` deciding about each record. `swap` puts the result in place.
+//! `selection` selects the log, and `choice` the part of it. This file runs the round, with `offset_map`,
+//! `transactions` and `keep` deciding about each record. `swap` puts the result in place.
 
 mod choice;
 mod keep;
@@ -133,7 +133,8 @@ struct Work<'a> {
     settings: Arc<LogSettings>,
     limits: &'a CleanerLimits,
     throttle: &'a dyn CleanerThrottle,
-    /// Value of `CleanerState::cuts` before this round read anything. If it has changed, the log was truncated meanwhile.
+    /// Value of `CleanerState::cuts` before this round read anything. If it has changed, the log was truncated
+    /// meanwhile.
     cuts: u64,
     /// Bytes that were not reported to the throttle yet.
     unthrottled: u64,
@@ -206,8 +207,9 @@ impl Work<'_> {
         }
     }
 
-    /// Maps each key to its latest offset, beginning at the first dirty offset. Stops when the map is full. Also returns the aborted
-    /// transactions that are neither in the transaction indexes nor in `aborted`. Their keys are in the map.
+    /// Maps each key to its latest offset, beginning at the first dirty offset. Stops when the map is full. Also
+    /// returns the aborted transactions that are neither in the transaction indexes nor in `aborted`. Their keys are in
+    /// the map.
     fn map_keys(
         &mut self,
         cleanable: &[Arc<Segment>],

@@ -163,8 +163,8 @@ impl Log {
         times.filter(|time| *time >= now).min().unwrap_or(NEVER)
     }
 
-    /// Where the dirty part begins, if the log is dirty enough for a round of compaction. That includes a log whose rounds fail,
-    /// because its followers would delete whatever it deletes.
+    /// Where the dirty part begins, if the log is dirty enough for a round of compaction. That includes a log whose
+    /// rounds fail, because its followers would delete whatever it deletes.
     pub(crate) fn awaits_compaction_from(&self, now: Timestamp) -> Option<Offset> {
         let settings = self.settings();
         if !settings.batches.compacted {

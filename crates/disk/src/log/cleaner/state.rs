@@ -106,8 +106,8 @@ impl CleanerState {
         !self.is_uncleanable(now) && self.copies.load(Ordering::Acquire) == 0 && self.reserve()
     }
 
-    /// Returns whether a cleaner is at work, and will apply retention afterwards. A deleted segment would void its round, and a log
-    /// whose rounds never end would keep all others from being compacted.
+    /// Returns whether a cleaner is at work, and will apply retention afterwards. A deleted segment would void its
+    /// round, and a log whose rounds never end would keep all others from being compacted.
     pub(crate) fn defer_retention(&self) -> bool {
         let is_busy = self.busy.load(Ordering::Acquire);
         self.owes_retention.store(is_busy, Ordering::Relaxed);

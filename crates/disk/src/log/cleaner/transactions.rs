@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, HashMap};
 /// The transactions at the cleaner's current position in the log.
 #[derive(Default)]
 pub struct Transactions {
-    /// Transactions that are not known as aborted: for each producer the first offset since its last marker, and its latest epoch.
+    /// Transactions that are not known as aborted: for each producer the first offset since its last marker, and its
+    /// latest epoch.
     committed: HashMap<ProducerId, (Offset, ProducerEpoch)>,
     /// Aborted transactions that have begun and whose marker has not been reached yet.
     aborted: HashMap<ProducerId, Aborted>,
@@ -44,8 +45,8 @@ impl Transactions {
         self.ahead.extend(keyed);
     }
 
-    /// Moves the aborted transactions that begin in or before this batch from `ahead` to `aborted`. One whose marker was lost ends
-    /// where the marker was, or all later records of its producer would count as aborted.
+    /// Moves the aborted transactions that begin in or before this batch from `ahead` to `aborted`. One whose marker
+    /// was lost ends where the marker was, or all later records of its producer would count as aborted.
     fn pass(&mut self, header: &BatchHeader) {
         let has_ended = |known: &Aborted| known.txn.last_offset < header.base_offset;
         while let Some(entry) = self
@@ -107,8 +108,8 @@ impl Transactions {
         }
     }
 
-    /// Returns whether the producer has records that are too old for this marker, which raises the epoch by one at most. Their
-    /// COMMIT marker was lost.
+    /// Returns whether the producer has records that are too old for this marker, which raises the epoch by one at
+    /// most. Their COMMIT marker was lost.
     fn forget_earlier(&mut self, marker: &BatchHeader) -> bool {
         let known = self.committed.get(&marker.producer_id);
         let is_earlier = known.is_some_and(|(_, epoch)| epoch.saturating_add(1) < marker.producer_epoch);

@@ -65,8 +65,8 @@ pub struct Dir {
     pub sealed: Arc<Notify>,
     pub(crate) schedule: Schedule,
     pub(crate) advances: Mutex<ClockAdvances>,
-    /// Held while the offsets of its logs are collected for a checkpoint and written. Each dir has its own lock, so that a disk that
-    /// hangs does not block the logs of the others.
+    /// Held while the offsets of its logs are collected for a checkpoint and written. Each dir has its own lock, so
+    /// that a disk that hangs does not block the logs of the others.
     pub(crate) checkpoint_lock: Mutex<()>,
     /// Held while the disk is probed. Two probes would rename the same file, and one of them would fail.
     pub(crate) probing: Mutex<()>,
@@ -130,7 +130,8 @@ impl Dir {
         };
         if dir.last_stop.is_copy {
             dir.note_backup();
-            // If this start is interrupted, the next one may see no sign of the restore, and must not trust the old incarnation ids.
+            // If this start is interrupted, the next one may see no sign of the restore, and must not trust the old
+            // incarnation ids.
             last_stop::forget_running(path);
         }
         Ok(Some(dir))
@@ -191,7 +192,8 @@ impl Dir {
         self.roster.lock().is_restored
     }
 
-    /// Sets `is_backup`, also for the next start: this one removes the signs of the restore long before it has opened all logs.
+    /// Sets `is_backup`, also for the next start: this one removes the signs of the restore long before it has opened
+    /// all logs.
     pub fn note_backup(&self) {
         if let Err(error) = self.update_roster(|roster| !std::mem::replace(&mut roster.is_restored, true)) {
             warn!(
@@ -347,8 +349,8 @@ impl Dir {
         self.change_checkpoint(checkpoint::CLEANER_OFFSETS, log, to, |known| known > to)
     }
 
-    /// Lowers the log start offset and the high watermark of a log that was truncated. Must be called before new records
-    /// are appended. Otherwise a start after a crash would take them for deleted, or for committed.
+    /// Lowers the log start offset and the high watermark of a log that was truncated. Must be called before new
+    /// records are appended. Otherwise a start after a crash would take them for deleted, or for committed.
     pub(crate) fn lower_visible_range(&self, log: &TopicPartition, start: Offset, end: Offset) -> io::Result<()> {
         self.change_checkpoint(checkpoint::LOG_STARTS, log, start, |known| known > start)?;
         self.change_checkpoint(checkpoint::HIGH_WATERMARKS, log, end, |known| known > end)

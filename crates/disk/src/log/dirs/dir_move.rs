@@ -250,8 +250,8 @@ impl LogDirs {
     /// Flushes the new log, then deletes the old one.
     pub fn finish_move(&self, moving: &Move, now: Timestamp) -> Result<(), Rejection> {
         let copy = &moving.copy;
-        // If the old folder returned after a power failure without its mark, it would be served while the new disk is offline.
-        // Errors do not stop the move, because logs are often moved away from a disk that fails.
+        // If the old folder returned after a power failure without its mark, it would be served while the new disk is
+        // offline. Errors do not stop the move, because logs are often moved away from a disk that fails.
         let flush_names = |folder: &Path| {
             if is_switched_on(Rule::FlushReplaced) {
                 let _ = replace::sync_folder(folder);
@@ -272,8 +272,8 @@ impl LogDirs {
     }
 }
 
-/// Marks a folder, so that it is not served while the one that has replaced it is offline. Errors are ignored, because logs
-/// are often moved away from a disk that is full.
+/// Marks a folder, so that it is not served while the one that has replaced it is offline. Errors are ignored, because
+/// logs are often moved away from a disk that is full.
 pub(crate) fn mark_as_replaced(path: &Path) {
     let mark = path.join(folder::REPLACED);
     // Only the name counts, and a link needs no file descriptor.

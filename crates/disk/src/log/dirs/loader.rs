@@ -40,7 +40,8 @@ pub trait ClusterTopics: Sync {
     fn settings(&self, topic: &str) -> Arc<LogSettings>;
     /// Whether other brokers have replicas of this partition.
     fn is_replicated(&self, topic: &str, partition: PartitionId) -> bool;
-    /// The id of the log dir that the controller has on record for this broker's replica; `None` if it names no real one.
+    /// The id of the log dir that the controller has on record for this broker's replica; `None` if it names no real
+    /// one.
     fn dir_on_record(&self, topic: &str, partition: PartitionId) -> Option<Uuid>;
 }
 
@@ -68,7 +69,8 @@ pub struct LoadReport {
     pub lost: BTreeSet<PartitionKey>,
     /// Logs that had a second folder, which was set aside.
     pub found_twice: Vec<PartitionKey>,
-    /// For each opened folder: from the first offset that was not deleted on purpose to the first missing or damaged record.
+    /// For each opened folder: from the first offset that was not deleted on purpose to the first missing or damaged
+    /// record.
     complete: HashMap<PathBuf, Range<Offset>>,
     /// The folders that have another size than when the last process ended.
     resized: HashSet<PathBuf>,
@@ -122,7 +124,8 @@ struct FoundFolder {
 }
 
 impl FoundFolder {
-    /// If the folder was moved here by hand after a clean shutdown, the checkpoints of its former log dir tell what it should contain.
+    /// If the folder was moved here by hand after a clean shutdown, the checkpoints of its former log dir tell what it
+    /// should contain.
     fn follow_manual_move(&mut self, of_dirs: &[(&Arc<Dir>, Arc<Checkpoints>)]) {
         let key = (self.topic.clone(), self.partition);
         let own = &self.dir.last_stop;
@@ -220,8 +223,8 @@ impl FoundFolder {
         }
     }
 
-    /// For a folder without a topic id: whether its size differs from that of this topic's log when the last process ended, or
-    /// nothing at all shows that its records belong to this topic.
+    /// For a folder without a topic id: whether its size differs from that of this topic's log when the last process
+    /// ended, or nothing at all shows that its records belong to this topic.
     fn lacks_proof(&self, key: &TopicPartition, topic_id: Uuid) -> io::Result<bool> {
         let bytes = Inventory::take(&Folder::new(self.dir.path().join(&self.name)))?.bytes();
         let Some(had) = self.extent_at_stop(key, topic_id) else {
@@ -338,7 +341,8 @@ impl LogDirs {
                 self.opened.fetch_add(1, Ordering::Relaxed);
             });
         };
-        // Old folders and copies of moves come last, because they are treated differently if the log itself cannot be opened.
+        // Old folders and copies of moves come last, because they are treated differently if the log itself cannot be
+        // opened.
         let (copies, logs): (Vec<_>, Vec<_>) = found.into_iter().partition(|folder| folder.is_future);
         let (mut replaced, mut current): (Vec<_>, Vec<_>) = logs.into_iter().partition(|folder| folder.was_replaced);
         // A folder that has appeared since a clean stop may be half a copy of another one, and must not win a tie.
@@ -395,8 +399,9 @@ impl LogDirs {
         }
     }
 
-    /// Returns whether to open the old folder of a log that has moved. Without the new folder, the latest records are missing, and
-    /// the replica counts as lost. The only replica of a partition stays offline instead while the new folder may return.
+    /// Returns whether to open the old folder of a log that has moved. Without the new folder, the latest records are
+    /// missing, and the replica counts as lost. The only replica of a partition stays offline instead while the new
+    /// folder may return.
     fn check_replaced(
         &self,
         old: &FoundFolder,

@@ -147,7 +147,8 @@ impl LogDirs {
         self.in_each_dir(|dir| self.refresh_roster(dir, false));
     }
 
-    /// Writes and flushes a small file, and takes the log dir offline if that fails. A disk that hangs blocks only the probes of this dir.
+    /// Writes and flushes a small file, and takes the log dir offline if that fails. A disk that hangs blocks only the
+    /// probes of this dir.
     pub fn probe(&self, dir: &Arc<Dir>) {
         let probing = dir.probing.lock();
         let written = replace(&dir.path().join(PROBE), b"\n", true);
@@ -160,8 +161,8 @@ impl LogDirs {
         }
     }
 
-    /// Takes a log dir offline if its path now leads to another one, for example because a disk was mounted there too late. Files
-    /// are found by their path, so those of the other log dir would be overwritten or deleted.
+    /// Takes a log dir offline if its path now leads to another one, for example because a disk was mounted there too
+    /// late. Files are found by their path, so those of the other log dir would be overwritten or deleted.
     pub fn check_identity(&self, dir: &Arc<Dir>) {
         let found = meta_properties::read(dir.path())
             .ok()
@@ -239,8 +240,8 @@ impl LogDirs {
         })
     }
 
-    /// Removes deleted and moved logs from the cleaner's checkpoint of this dir, because Kafka's cleaner stops for good if two log dirs
-    /// name the same partition.
+    /// Removes deleted and moved logs from the cleaner's checkpoint of this dir, because Kafka's cleaner stops for good
+    /// if two log dirs name the same partition.
     pub(crate) fn forget_cleaned_of_removed(&self, dir: &Arc<Dir>) {
         if !dir.is_online() || !dir.has_removed_log.swap(false, Ordering::Relaxed) {
             return;
@@ -273,8 +274,8 @@ impl LogDirs {
         !self.table().doomed.is_empty() || self.dirs.iter().any(has_files)
     }
 
-    /// Takes the log dirs offline in which a write has failed, or the creation of a log. Returns all that have gone offline since
-    /// the last call. Call this whenever `failure` is notified.
+    /// Takes the log dirs offline in which a write has failed, or the creation of a log. Returns all that have gone
+    /// offline since the last call. Call this whenever `failure` is notified.
     pub fn collect_failed(&self) -> Vec<FailedDir> {
         self.each(|hosted| hosted.log.usable());
         for dir in self.dirs().iter().filter(|dir| dir.is_online()) {
@@ -307,7 +308,8 @@ impl LogDirs {
             self.checkpoint(&file);
         }
         for dir in self.online_dirs() {
-            // Even a lack of file descriptors counts, because the next start would take an old roster for a restored one.
+            // Even a lack of file descriptors counts, because the next start would take an old roster for a restored
+            // one.
             let written = self.write_roster(dir, DirState::Stopped { broker_epoch });
             if let Err(error) = written.and_then(|()| dir.write_clean_stop(broker_epoch)) {
                 self.take_offline(dir, error.to_string());
@@ -437,7 +439,8 @@ impl LogDirs {
     pub(crate) fn remove_from_checkpoints(&self, dir: &Dir, log: &TopicPartition) -> io::Result<()> {
         // Another thread may be collecting offsets for a checkpoint, and would write the old ones afterwards.
         let _writing = dir.checkpoint_lock.lock();
-        // The other partitions of a deleted topic go at once, too. Otherwise each new one would flush all checkpoints again.
+        // The other partitions of a deleted topic go at once, too. Otherwise each new one would flush all checkpoints
+        // again.
         let is_gone = |(topic, index): &TopicPartition| {
             *topic == log.0 && self.get(topic, *index).is_none() && !self.is_broken(topic, *index)
         };

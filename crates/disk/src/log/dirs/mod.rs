@@ -233,7 +233,8 @@ impl LogDirs {
             if let Some(broken) = table.broken.get(&(topic.to_string(), partition)) {
                 return Err(refuse(broken.reason.clone()));
             }
-            // This fails if the records may be in an offline dir. A requested move must not replace them with an empty log.
+            // This fails if the records may be in an offline dir. A requested move must not replace them with an empty
+            // log.
             let chosen = self.choose(&table, choice)?;
             let preferred = table.take_preferred_dir(topic, partition);
             let dir = preferred.filter(|dir| dir.is_online()).unwrap_or(chosen);

@@ -30,8 +30,8 @@ pub struct Verified {
 }
 
 impl Log {
-    /// The offsets at the start of the log whose segments were deleted from outside. `None` for a compacted or tiered log,
-    /// whose oldest records may matter as much as any other.
+    /// The offsets at the start of the log whose segments were deleted from outside. `None` for a compacted or tiered
+    /// log, whose oldest records may matter as much as any other.
     pub fn deleted_beginning(&self) -> Option<Range<Offset>> {
         let start = self.log_start();
         let damaged = self.integrity.damage_in(start..start + 1)?;
@@ -51,8 +51,8 @@ impl Log {
         self.change_integrity(&Event::ProducersUnknown(from))
     }
 
-    /// Reads the first batches at these offsets, up to any damage. Fails if the very first one is damaged. A damaged range
-    /// may still have intact batches, but a gap in it counts as a loss.
+    /// Reads the first batches at these offsets, up to any damage. Fails if the very first one is damaged. A damaged
+    /// range may still have intact batches, but a gap in it counts as a loss.
     pub fn read_intact(&self, offsets: Range<Offset>) -> Result<Bytes, ReadError> {
         let mut max_bytes = READ_AT_ONCE;
         let (slice, bytes) = loop {
@@ -92,8 +92,9 @@ impl Log {
         Ok(bytes.slice(..length))
     }
 
-    /// Reads about `max_bytes` at these offsets, and marks the first damage. No checksum covers the leader epoch of a batch.
-    /// With `checks_epochs` it has to match the list of epochs; only another replica can tell which of the two is wrong.
+    /// Reads about `max_bytes` at these offsets, and marks the first damage. No checksum covers the leader epoch of a
+    /// batch. With `checks_epochs` it has to match the list of epochs; only another replica can tell which of the two
+    /// is wrong.
     pub fn verify(&self, offsets: Range<Offset>, max_bytes: usize, checks_epochs: bool) -> Result<Verified, ReadError> {
         let cuts = self.cleaning.cuts();
         let mut next = offsets.start;
@@ -181,8 +182,8 @@ impl Log {
         segments[segment_of(&segments, offset)].fence(offset, self.segment_end(offset))
     }
 
-    /// If `error` says that a file is missing, this puts empty files in the place of closed segments that were deleted from outside.
-    /// From then on, the loss is handled like any other damage. Returns whether there was such a segment.
+    /// If `error` says that a file is missing, this puts empty files in the place of closed segments that were deleted
+    /// from outside. From then on, the loss is handled like any other damage. Returns whether there was such a segment.
     pub(crate) fn replace_deleted_files(&self, error: &io::Error) -> bool {
         if error.kind() != io::ErrorKind::NotFound {
             return false;

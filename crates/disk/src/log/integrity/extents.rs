@@ -96,7 +96,8 @@ impl Extents {
             return Ok(Extents::none());
         }
         let once_here = if is_intact { BTreeSet::new() } else { keys_in(&path) };
-        // An outdated file is emptied and not replaced. If this start is interrupted, a new inode would look like a restored backup.
+        // An outdated file is emptied and not replaced. If this start is interrupted, a new inode would look like a
+        // restored backup.
         let mut open = File::options();
         let file = Arc::new(
             open.read(true)
@@ -275,8 +276,8 @@ impl Row {
         self.cell(PARTITION).store(i64::from(partition) + 1, Ordering::Relaxed);
     }
 
-    /// Changes a cell when no write has just shown that the disk works. If it has died, a store to the mapped memory kills the
-    /// process with SIGBUS, whereas a system call only fails.
+    /// Changes a cell when no write has just shown that the disk works. If it has died, a store to the mapped memory
+    /// kills the process with SIGBUS, whereas a system call only fails.
     fn write(&self, number: usize, value: i64) {
         let position = self.from + ((self.first + number) * size_of::<i64>()) as u64;
         // After a failure, the row may claim more than the log has. The next start then checks the log.

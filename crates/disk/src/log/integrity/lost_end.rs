@@ -56,7 +56,8 @@ impl Log {
         }
     }
 
-    /// Truncates a doubtful end, so that it is fetched again. Call this only when another replica leads and has answered.
+    /// Truncates a doubtful end, so that it is fetched again. Call this only when another replica leads and has
+    /// answered.
     pub fn follow(&self, now: Timestamp) -> Result<(), Rejection> {
         self.accept_end(self.cut_as_follower(), now)
     }
@@ -99,7 +100,8 @@ impl Log {
             );
             may_take_long(|| {
                 if self.integrity.has_lost_records() && end > 0 && end <= self.log_start() {
-                    // The damage may lie among deleted records. So the first segment is not read, and the producers are forgotten.
+                    // The damage may lie among deleted records. So the first segment is not read, and the producers are
+                    // forgotten.
                     self.truncate_fully_and_start_at(end, now)
                 } else {
                     self.truncate_to(end, now)

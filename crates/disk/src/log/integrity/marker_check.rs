@@ -28,8 +28,8 @@ impl HeldTransactions {
         self.below.load(Ordering::Acquire) != NOTHING_HELD
     }
 
-    /// Whether the open transaction of this producer is held. The epoch does not matter, because a batch of the next epoch
-    /// would join it, too.
+    /// Whether the open transaction of this producer is held. The epoch does not matter, because a batch of the next
+    /// epoch would join it, too.
     pub fn includes(&self, producers: &Producers, id: ProducerId) -> bool {
         let below = self.below.load(Ordering::Acquire);
         below != NOTHING_HELD

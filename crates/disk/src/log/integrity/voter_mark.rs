@@ -1,12 +1,12 @@
-//! The file `.ottla_voter` beside the folder of the metadata log. It shows that one of several controllers has had a log
-//! there.
+//! The file `.ottla_voter` beside the folder of the metadata log. It shows that one of several controllers has had a
+//! log there.
 //!
 //! The other controllers rely on the records that this one has confirmed. If its log is deleted, it must not vote under
 //! the same directory id, because it could elect a controller that lacks these records.
 //!
-//! The first line has the cluster id and the directory id. The second line says how far the log was committed, to notice
-//! a log that has lost its end. That line is not flushed, because an older value is still true. The third line says
-//! how far a damaged log reached that was set aside. A fourth line is there while the log is replaced.
+//! The first line has the cluster id and the directory id. The second line says how far the log was committed, to
+//! notice a log that has lost its end. That line is not flushed, because an older value is still true. The third line
+//! says how far a damaged log reached that was set aside. A fourth line is there while the log is replaced.
 
 use crate::storage::replace::{read_small, replace, sync};
 use ottla_types::{LeaderEpoch, Offset, Uuid};

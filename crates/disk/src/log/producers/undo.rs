@@ -1,7 +1,7 @@
 //! Takes back what uncommitted batches have changed for their producers.
 //!
-//! After an election under load, the old leader cuts off its last few batches. Without this it would have to rebuild the
-//! producers from the latest snapshot, which means reading the whole active segment.
+//! After an election under load, the old leader cuts off its last few batches. Without this it would have to rebuild
+//! the producers from the latest snapshot, which means reading the whole active segment.
 
 use crate::log::producers::{Producer, Producers};
 use ottla_types::{Offset, ProducerId};

@@ -110,8 +110,8 @@ impl Log {
         Ok(self.producers_at(offset, now)?.0.ongoing().collect())
     }
 
-    /// Rebuilds the state of the producers, their snapshots and the transaction indexes, once no damage is left that has
-    /// hidden them. This can take long.
+    /// Rebuilds the state of the producers, their snapshots and the transaction indexes, once no damage is left that
+    /// has hidden them. This can take long.
     pub fn replay_producers(&self, now: Timestamp) -> io::Result<()> {
         let cuts = self.cleaning.cuts();
         let segments = self.segments();
@@ -210,8 +210,9 @@ impl Load<'_> {
         Ok((replay.producers, snapshot))
     }
 
-    /// The replay since `snapshot` has read only headers. A flipped bit in one could leave a transaction open for good, or make a
-    /// producer's next batch look like a duplicate. So this verifies the open transactions and each producer's last batch.
+    /// The replay since `snapshot` has read only headers. A flipped bit in one could leave a transaction open for good,
+    /// or make a producer's next batch look like a duplicate. So this verifies the open transactions and each
+    /// producer's last batch.
     fn verify_replayed(&mut self, producers: &Producers, snapshot: Offset) -> io::Result<()> {
         let last_batches = producers
             .iter()
@@ -290,8 +291,8 @@ impl Load<'_> {
         Ok(None)
     }
 
-    /// The producers whose batches may all have been deleted, from the snapshot of the first segment. That is too old to be
-    /// trusted about open transactions (see `oldest_snapshot`), so the replay has to find these again.
+    /// The producers whose batches may all have been deleted, from the snapshot of the first segment. That is too old
+    /// to be trusted about open transactions (see `oldest_snapshot`), so the replay has to find these again.
     fn before_first_segment(&self, snapshot: Option<&PathBuf>) -> io::Result<Producers> {
         let Some(path) = snapshot else {
             return Ok(Producers::default());

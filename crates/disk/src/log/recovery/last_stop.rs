@@ -7,9 +7,9 @@
 //! file.
 //!
 //! A folder that was copied from a running broker and restored later must not pass for the original, because its
-//! records are old. So the file also holds the inode and the change time of the lock file, which no copy shares. Tools like
-//! rsync skip that file because it is equal, so the extents file is checked, too. `chown -R` also changes these times,
-//! so they count only for a file without a seal (`seal.rs`).
+//! records are old. So the file also holds the inode and the change time of the lock file, which no copy shares. Tools
+//! like rsync skip that file because it is equal, so the extents file is checked, too. `chown -R` also changes these
+//! times, so they count only for a file without a seal (`seal.rs`).
 
 use crate::log::integrity::extents;
 use crate::log::recovery::seal;
@@ -26,8 +26,8 @@ const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 const KAFKAS_EPOCH: &str = "\"brokerEpoch\"";
 /// A field that Kafka ignores.
 const OWN_EPOCH: &str = "\"ottlaBrokerEpoch\"";
-/// Its first line identifies the mount and the lock file. The second one tells a copy from the original on any mount. Each
-/// further line is an incarnation id.
+/// Its first line identifies the mount and the lock file. The second one tells a copy from the original on any mount.
+/// Each further line is an incarnation id.
 const RUNNING: &str = ".ottla_running";
 const FINGERPRINT: &str = "files ";
 pub(crate) const LOCK: &str = ".lock";
@@ -75,8 +75,9 @@ pub fn read(folder: &Path) -> io::Result<LastStop> {
     })
 }
 
-/// Identifies the mount, the extents file and the lock file of this folder. The lock file is created at the start and never written to,
-/// so it loses its inode, or its seal and its change time, only if the folder was restored from a copy.
+/// Identifies the mount, the extents file and the lock file of this folder. The lock file is created at the start and
+/// never written to, so it loses its inode, or its seal and its change time, only if the folder was restored from a
+/// copy.
 fn origin_of(folder: &Path) -> Option<String> {
     let mount = system::mount_id(folder)?;
     let lock = std::fs::metadata(folder.join(LOCK)).ok();
@@ -93,9 +94,9 @@ fn origin_of(folder: &Path) -> Option<String> {
     Some(format!("{mount} {} {extents:020}", lock.unwrap_or_default()))
 }
 
-/// Signs of a restore, as two words. The first changes if `meta.properties` is replaced; its inode alone is not enough, because a
-/// restored file often gets the one that was just freed. The second also changes if that file gets a new time, or the extents file
-/// is replaced.
+/// Signs of a restore, as two words. The first changes if `meta.properties` is replaced; its inode alone is not enough,
+/// because a restored file often gets the one that was just freed. The second also changes if that file gets a new
+/// time, or the extents file is replaced.
 fn fingerprint(folder: &Path) -> [String; 2] {
     let Ok(meta) = std::fs::metadata(folder.join("meta.properties")) else {
         return Default::default();
@@ -115,8 +116,8 @@ fn fingerprint(folder: &Path) -> [String; 2] {
     ]
 }
 
-/// Whether the files were restored since `.ottla_running` got this content. On a new mount only replaced files count, because
-/// Kubernetes changes the owner of all files when it mounts a volume.
+/// Whether the files were restored since `.ottla_running` got this content. On a new mount only replaced files count,
+/// because Kubernetes changes the owner of all files when it mounts a volume.
 fn was_restored(folder: &Path, running: &str) -> bool {
     let stored = running
         .lines()
@@ -137,7 +138,8 @@ fn extents_inode(folder: &Path) -> u64 {
     std::fs::metadata(folder.join(extents::NAME)).map_or(0, |file| file.ino())
 }
 
-/// Whether the extents file was overwritten by a tool that preserves times. The broker's own writes set both times alike.
+/// Whether the extents file was overwritten by a tool that preserves times. The broker's own writes set both times
+/// alike.
 fn has_copied_extents(folder: &Path) -> bool {
     let file = std::fs::metadata(folder.join(extents::NAME));
     file.is_ok_and(|file| {
@@ -152,8 +154,8 @@ pub fn forget_clean(folder: &Path) -> io::Result<()> {
     sync_folder(folder)
 }
 
-/// Kafka does not know which replicas have lost records, and would let them lead. So with `has_losses` the broker epoch is hidden from
-/// it, and it registers as after a crash.
+/// Kafka does not know which replicas have lost records, and would let them lead. So with `has_losses` the broker epoch
+/// is hidden from it, and it registers as after a crash.
 pub fn write_clean(folder: &Path, broker_epoch: i64, has_losses: bool) -> io::Result<()> {
     let epoch = if has_losses {
         format!("{KAFKAS_EPOCH}:-1,{OWN_EPOCH}:{broker_epoch}")
@@ -176,10 +178,11 @@ pub fn write_running(folder: &Path, intact: &[Uuid], incarnation: Uuid) -> io::R
     replace(&folder.join(RUNNING), text.as_bytes(), false)
 }
 
-/// Makes the next start assume that records were lost: after a restore, or after a disk error, which the page cache may hide.
+/// Makes the next start assume that records were lost: after a restore, or after a disk error, which the page cache may
+/// hide.
 pub fn forget_running(folder: &Path) {
-    // An empty file still shows that Ottla has used this folder. If it cannot even be removed, the disk must be mounted again
-    // before it can be used, and the next start notices the new mount.
+    // An empty file still shows that Ottla has used this folder. If it cannot even be removed, the disk must be mounted
+    // again before it can be used, and the next start notices the new mount.
     let path = folder.join(RUNNING);
     let emptied = std::fs::File::options().write(true).truncate(true).open(&path);
     if emptied.is_err() {

@@ -1,10 +1,12 @@
-//! Recognizes the message formats from before Kafka 0.11. Kafka still serves them, but here they would count as damage and be cut off.
+//! Recognizes the message formats from before Kafka 0.11. Kafka still serves them, but here they would count as damage
+//! and be cut off.
 
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-/// The first segment of a log in this log dir that begins with such a message. Other code reports files that cannot be read.
+/// The first segment of a log in this log dir that begins with such a message. Other code reports files that cannot be
+/// read.
 pub fn find_in(dir: &Path) -> Option<PathBuf> {
     let has_records = |file: &PathBuf| {
         file.extension().is_some_and(|kind| kind == "log") && file.metadata().is_ok_and(|file| file.len() > 0)

@@ -54,15 +54,18 @@ pub struct Flushed {
     pub complete_below: Offset,
     /// Whether the log has no gaps on purpose, so that one after an unflushed segment shows a lost write.
     pub is_dense: bool,
-    /// In other logs, the segments from this offset on do not seem to have been compacted. That is less certain, so a gap after one
-    /// of them counts as a lost write only if it may have held the marker of an open transaction, or can be fetched again.
+    /// In other logs, the segments from this offset on do not seem to have been compacted. That is less certain, so a
+    /// gap after one of them counts as a lost write only if it may have held the marker of an open transaction, or can
+    /// be fetched again.
     pub uncompacted_from: Offset,
     pub is_replicated: bool,
     /// Whether the rest may not have reached the disk.
     pub lost_power: bool,
-    /// Whether a closed segment may be an old copy. A gap behind it does not show then that the later ones are unflushed.
+    /// Whether a closed segment may be an old copy. A gap behind it does not show then that the later ones are
+    /// unflushed.
     pub is_backup: bool,
-    /// Whether a single zero is enough to show a lost write. Not in the metadata log, where a wrong guess would remove whole topics.
+    /// Whether a single zero is enough to show a lost write. Not in the metadata log, where a wrong guess would remove
+    /// whole topics.
     pub suspects_any_zero: bool,
     /// Whether a batch with a wrong leader epoch is kept, because it cannot be copied again. Epochs also go back if a
     /// single node has lost the end of its metadata log.
@@ -152,8 +155,8 @@ impl Replay {
         }
     }
 
-    /// Damage may have held markers. Without them, the next marker of each producer would end two transactions. The old transaction
-    /// indexes of `segments`, which begin with the damaged one, still list those that were aborted.
+    /// Damage may have held markers. Without them, the next marker of each producer would end two transactions. The old
+    /// transaction indexes of `segments`, which begin with the damaged one, still list those that were aborted.
     fn pass_damage(&mut self, damage: &Damage, segments: &[Arc<Segment>]) {
         let listed = self.listed.get_or_insert_with(|| {
             aborted_between(segments, damage.first_offset, Offset::MAX).unwrap_or_else(|_| {
@@ -170,8 +173,8 @@ impl Replay {
         self.may_have_ended.extend(self.producers.ongoing().map(|(_, id)| id));
     }
 
-    /// Call this for a batch of a producer in `may_have_ended`. A marker or a new transaction ends the open one, and only the old
-    /// index tells what was aborted.
+    /// Call this for a batch of a producer in `may_have_ended`. A marker or a new transaction ends the open one, and
+    /// only the old index tells what was aborted.
     fn end_before(&mut self, header: &BatchHeader) {
         let id = header.producer_id;
         let offset = header.base_offset;
@@ -213,7 +216,8 @@ impl Replay {
             header: *header,
             body: &body,
         };
-        // A wrong marker could leave a transaction open for good. The other batches are not read, so they cannot be checked.
+        // A wrong marker could leave a transaction open for good. The other batches are not read, so they cannot be
+        // checked.
         if !body.is_empty() && !batch.is_intact() {
             self.broken.get_or_insert(segment.base_offset);
         }
@@ -249,8 +253,8 @@ impl Outcomes {
         self.0.last().map_or(0, |last| last.next_offset)
     }
 
-    /// The results for the verdict. `segments` begins with the first scanned one. With `doubts_last_gap`, the log's last
-    /// batch counts as damaged if it skips offsets.
+    /// The results for the verdict. `segments` begins with the first scanned one. With `doubts_last_gap`, the log's
+    /// last batch counts as damaged if it skips offsets.
     pub(crate) fn by_segment(&self, segments: &[Arc<Segment>], doubts_last_gap: bool) -> BTreeMap<Offset, SegmentScan> {
         let last = self
             .0
@@ -317,8 +321,8 @@ impl Outcome {
 
 /// Repairs the files of the scanned segments. `first` is the index of the first of them.
 /// Bad bytes at the end of the last segment are cut off if they lie at or above the recovery point. Anywhere else they
-/// stay as damage, and their offsets are not used again. If no bytes are left of these offsets and no other replica can have
-/// them, they are a plain gap, so that consumers get past it.
+/// stay as damage, and their offsets are not used again. If no bytes are left of these offsets and no other replica can
+/// have them, they are a plain gap, so that consumers get past it.
 pub fn settle_all(
     segments: &mut Vec<Arc<Segment>>,
     first: usize,

@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// A catalogue that contains only the topic `t`.
+/// The metadata of a cluster that has only the topic `t`.
 struct OneTopic {
     is_replicated: bool,
     dir_on_record: Option<Uuid>,
@@ -175,14 +175,14 @@ impl Broker {
         self.restart_with(clean, &ONLY_REPLICA)
     }
 
-    fn restart_with(self, clean: bool, catalogue: &OneTopic) -> (Broker, LoadReport) {
+    fn restart_with(self, clean: bool, topics: &OneTopic) -> (Broker, LoadReport) {
         if clean {
             assert!(self.dirs.close_clean(20, 2, NOW).is_empty());
         }
         let Broker { folder, dirs } = self;
         drop(dirs);
         let dirs = open(&folder);
-        let report = dirs.load(catalogue, 2, NOW);
+        let report = dirs.load(topics, 2, NOW);
         (Broker { folder, dirs }, report)
     }
 }
@@ -549,7 +549,7 @@ fn the_old_folder_of_a_moved_log_does_not_pass_for_complete_if_the_new_one_is_go
 
 #[test]
 fn an_old_folder_without_a_mark_waits_for_the_log_dir_on_record_but_a_rescued_one_does_not() {
-    let catalogue = OneTopic {
+    let topics = OneTopic {
         dir_on_record: Some(Uuid([2; 16])),
         ..ONLY_REPLICA
     };
@@ -570,7 +570,7 @@ fn an_old_folder_without_a_mark_waits_for_the_log_dir_on_record_but_a_rescued_on
             if is_offline {
                 dirs.dirs()[1].set_offline();
             }
-            dirs.load(&catalogue, 2, NOW);
+            dirs.load(&topics, 2, NOW);
             let expected = if is_offline { was_rescued.then_some(3) } else { Some(6) };
             assert_eq!(dirs.get("t", 0).map(|log| log.end_offset()), expected);
             // The next checkpoint names only the logs that were opened.
@@ -591,11 +591,11 @@ fn of_two_logs_the_one_on_record_stays_if_they_diverge_and_otherwise_the_one_wit
         log.truncate_to(common, NOW).unwrap();
         log.append(&batch(&[NOW], 100), &AppendOptions::client(1), NOW).unwrap();
         drop(log);
-        let catalogue = OneTopic {
+        let topics = OneTopic {
             dir_on_record,
             ..ONLY_REPLICA
         };
-        let (broker, _) = broker.restart_with(false, &catalogue);
+        let (broker, _) = broker.restart_with(false, &topics);
         let hosted = broker.dirs.hosted("t", 0).unwrap();
         assert_eq!((hosted.dir.path(), hosted.log.end_offset()), (&*broker.path(dir), end));
     }
@@ -616,8 +616,8 @@ fn the_old_folder_of_a_move_is_kept_if_the_new_one_cannot_be_flushed_at_the_star
     assert_eq!(broker.dirs.get("t", 0).unwrap().end_offset(), 8);
 }
 
-/// Moves a flushed log of 20 records, of which the first three are deleted, and adds a record. Then the power fails before the
-/// new folder is flushed, and `harm` changes its files, which are sorted by name.
+/// Moves a flushed log of 20 records, of which the first three are deleted, and adds a record. Then the power fails
+/// before the new folder is flushed, and `harm` changes its files, which are sorted by name.
 fn lose_power_at_the_end_of_a_move(harm: impl FnOnce(Vec<PathBuf>)) -> Broker {
     let broker = Broker::start();
     broker.create(0);

@@ -23,8 +23,8 @@ impl Segment {
         }
     }
 
-    /// Waits until the disk has this range, and returns how many of its bytes were not written before. A file that cannot be
-    /// opened is left to the kernel.
+    /// Waits until the disk has this range, and returns how many of its bytes were not written before. A file that
+    /// cannot be opened is left to the kernel.
     pub fn write_back(&self, range: &Range<u64>) -> u64 {
         let Ok(file) = self.file() else { return 0 };
         // Held during the wait, so that a flush at the same time learns of a failure.

@@ -161,7 +161,8 @@ fn is_of_session(error: ErrorCode) -> bool {
     of_fetch.contains(&error) || of_share.contains(&error)
 }
 
-/// Reading has no effect, so the records of a partition are replaced by the error. They are sent again with the next response.
+/// Reading has no effect, so the records of a partition are replaced by the error. They are sent again with the next
+/// response.
 impl Faultable for FetchRequest {
     const FIELDS: &'static [Field] = &[Field::Topic, Field::Partition];
 

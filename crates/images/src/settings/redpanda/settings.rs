@@ -32,8 +32,8 @@ const OTHER_SERVICES: [&str; 7] = [
     "schema_registry_client",
 ];
 
-/// All settings by name. Those in the sections `redpanda` and `schema_registry` and those at the top of a file share one
-/// namespace.
+/// All settings by name. Those in the sections `redpanda` and `schema_registry` and those at the top of a file share
+/// one namespace.
 #[derive(Default)]
 pub struct Settings(Mapping);
 

@@ -1,7 +1,7 @@
 //! Checks transactional batches in a Produce request. Requests without such batches skip all of this.
 //!
-//! The transaction coordinator is asked before anything is appended (`api_common/txn_verification.rs`). The result is a `Proof`
-//! for each batch, which the log checks when it appends the batch.
+//! The transaction coordinator is asked before anything is appended (`api_common/txn_verification.rs`). The result is a
+//! `Proof` for each batch, which the log checks when it appends the batch.
 
 use crate::api::produce::{PositionInRequest, Refusal, find_topic, is_kept_from};
 use crate::api_common::txn_verification::{ProducerSupport, Writer, Written, verify_transaction};

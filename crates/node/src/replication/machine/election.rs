@@ -234,7 +234,8 @@ impl LogEnd {
             epoch: self.epoch_of_last_record().or(self.next_epoch).unwrap_or(-1),
             end: self.end,
             start,
-            // The files of such a log may come from a copy, and have other records than those that the checkpoint means.
+            // The files of such a log may come from a copy, and have other records than those that the checkpoint
+            // means.
             high_watermark: if is_suspect { start } else { self.high_watermark },
             is_empty: self.epoch_of_last_record().is_none(),
             is_doubtful: certain < self.end,

@@ -6,7 +6,8 @@
 //!
 //! - `election.rs` follows the metadata, and decides whether a new leader must compare logs first.
 //! - `comparison.rs` is the leader's side of that comparison, and `answer.rs` the follower's.
-//! - `following.rs` decides what a leader's response does to the log, and `next_fetch.rs` what the follower claims then.
+//! - `following.rs` decides what a leader's response does to the log, and `next_fetch.rs` what the follower claims
+//!   then.
 //! - `repair.rs` times the repair of damaged batches. A replica keeps its role meanwhile.
 //! - `lacking.rs` decides when a replica that lacks records may be elected. That begins before its log is opened, so
 //!   `replication/placements.rs` keeps this state.

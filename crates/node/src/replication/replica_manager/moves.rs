@@ -92,7 +92,8 @@ impl ReplicaManager {
             // From then on the copy takes the place of a lost log, so it must survive a power failure.
             copy.flush(copy.end_offset(), now)?;
             self.report_dir(replica, directory);
-            // If the log's dir has failed meanwhile, that report has replaced the one of `lose`, and the controller would elect this replica.
+            // If the log's dir has failed meanwhile, that report has replaced the one of `lose`, and the controller
+            // would elect this replica.
             if !moving.log.dir.is_online() {
                 self.report_current_dir(log.topic(), log.partition());
             }

@@ -113,9 +113,10 @@ impl ReplicaManager {
         *self.lost_only_power.lock() = replicas.filter(|replica| !lost.contains(replica)).collect();
     }
 
-    /// Creates the logs of replicas that may be elected but have no folder, unless they are known to be `lost`. Usually the folder
-    /// was never created. But a power failure or a restored backup may have taken it without a trace, so such a log is compared with
-    /// the others before it leads alone (`machine/election.rs`). Returns those of last leaders that must be created later.
+    /// Creates the logs of replicas that may be elected but have no folder, unless they are known to be `lost`. Usually
+    /// the folder was never created. But a power failure or a restored backup may have taken it without a trace, so
+    /// such a log is compared with the others before it leads alone (`machine/election.rs`). Returns those of last
+    /// leaders that must be created later.
     fn create_missing(&self, topics: &KnownTopics<'_>, lost: &[PartitionKey], now: Timestamp) -> Vec<PartitionKey> {
         let lost = BTreeSet::from_iter(lost);
         let mut not_created = Vec::new();
@@ -177,7 +178,8 @@ impl ReplicaManager {
 
     /// Marks the logs that come from a backup, so that they are compared with the others before they lead alone.
     fn mark_backups(&self, image: &Image, outdated: &BTreeSet<PartitionKey>) {
-        // With eligible leader replicas, the controller takes the start of an unregistered broker for one after a crash.
+        // With eligible leader replicas, the controller takes the start of an unregistered broker for one after a
+        // crash.
         let may_be_old = image.broker(self.node_id).is_none() && !image.elr_enabled();
         for hosted in self.dirs.all() {
             let log = &hosted.log;
@@ -205,8 +207,8 @@ impl ReplicaManager {
             .for_each(|dir| dir.forget_backup());
     }
 
-    /// Marks a log that may lack its latest records. Without the mark it would count as truncated, and wait for the other
-    /// replicas even if they are in the same state (`machine/lacking.rs`).
+    /// Marks a log that may lack its latest records. Without the mark it would count as truncated, and wait for the
+    /// other replicas even if they are in the same state (`machine/lacking.rs`).
     fn doubt_end(&self, image: &Image, (topic_id, index): PartitionKey) {
         let Some(topic) = image.topic_by_id(topic_id) else {
             return;
@@ -298,7 +300,8 @@ impl ReplicaManager {
     /// Replicas whose log is in another log dir than the one on record, while that one is offline or gone. The log may
     /// be an old one, on a disk that was put back after the replica had been copied to another.
     ///
-    /// The same holds if it was `found_twice` and has other replicas, because its later leader epoch may never have been committed.
+    /// The same holds if it was `found_twice` and has other replicas, because its later leader epoch may never have
+    /// been committed.
     fn maybe_outdated(&self, image: &Image, found_twice: &[PartitionKey]) -> Vec<PartitionKey> {
         let online = self.dirs.dirs().iter().filter(|dir| dir.is_online());
         let online: Vec<Uuid> = online.filter_map(|dir| dir.id()).collect();

@@ -1,7 +1,7 @@
 //! Finds the endpoint, the region and the credentials of a bucket.
 //!
-//! The order for credentials is that of the AWS SDK for Java: the broker's settings, the environment, a web identity, the
-//! shared credentials file, the container, the instance.
+//! The order for credentials is that of the AWS SDK for Java: the broker's settings, the environment, a web identity,
+//! the shared credentials file, the container, the instance.
 
 use super::S3Store;
 use super::transport::{Connector, TransportError};

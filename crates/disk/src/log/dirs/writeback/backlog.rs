@@ -33,12 +33,13 @@ const MAX_STEPS_PER_FILE: u64 = 5;
 const MAX_TARGET_STEPS: u64 = 10 * STEPS_PER_SECOND;
 /// For systems that do not tell their limit for unwritten bytes.
 const DEFAULT_MAX_DIRTY_BYTES: u64 = 1024 * 1024 * KIB;
-/// A disk that writes for this long without gaining on its backlog is the limit, even if other brokers hold its writers.
+/// A disk that writes for this long without gaining on its backlog is the limit, even if other brokers hold its
+/// writers.
 const MAX_BURST_TIME: Duration = Duration::from_secs(3);
 /// The disk is no longer saturated once it has been the limit in no `Period` for this long.
 const CALM_TIME: Duration = Duration::from_secs(10);
-/// After a saturation, writeback stays as prompt until it has had a pause of this length. Another broker may be the limit
-/// for a while, and this disk must not rest meanwhile.
+/// After a saturation, writeback stays as prompt until it has had a pause of this length. Another broker may be the
+/// limit for a while, and this disk must not rest meanwhile.
 const PROMPT_TIME: Duration = Duration::from_secs(2);
 /// How often a saturated disk without work makes room again, because writers may not have used their turn.
 const IDLE_INTERVAL: Duration = Duration::from_millis(5);

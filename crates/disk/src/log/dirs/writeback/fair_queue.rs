@@ -30,7 +30,8 @@ impl Flow {
             Flow::Producers(_) => 1,
             // With three replicas they need two. With more than that, they never fall behind their own producers.
             Flow::Followers(_) => 3,
-            // Producers lose the same bytes with any share, but a smaller one leaves partitions without a replica for longer.
+            // Producers lose the same bytes with any share, but a smaller one leaves partitions without a replica for
+            // longer.
             Flow::CatchUp => 12,
         }
     }

@@ -42,7 +42,8 @@ pub(crate) const KIB: u64 = if cfg!(simulation) { 1 } else { 1024 };
 
 /// A log reports its bytes once it has collected this many.
 const CHUNK_BYTES: u64 = 64 * KIB;
-/// A log that needs longer to fill a chunk is left to the kernel. Linux writes its bytes after 30 s, with few operations.
+/// A log that needs longer to fill a chunk is left to the kernel. Linux writes its bytes after 30 s, with few
+/// operations.
 const MAX_CHUNK_TIME_MS: u64 = 20_000;
 
 /// The longest wait of a writer, well below the timeouts of clients and `replica.lag.time.max.ms`.

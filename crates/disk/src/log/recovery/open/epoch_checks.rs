@@ -1,5 +1,5 @@
-//! Compares `leader-epoch-checkpoint` with the batches when a log is opened. No checksum covers the epochs in either of them. With a
-//! wrong one, an uncommitted batch could pass for the one that the next leader has written in its place.
+//! Compares `leader-epoch-checkpoint` with the batches when a log is opened. No checksum covers the epochs in either of
+//! them. With a wrong one, an uncommitted batch could pass for the one that the next leader has written in its place.
 
 use crate::log::epochs::Epochs;
 use crate::log::recovery::open::{EpochSource, LogOpener, first_offset};
@@ -12,12 +12,13 @@ use ottla_types::{LeaderEpoch, Offset};
 use std::io;
 use std::sync::Arc;
 
-/// How many leader epochs a start compares with the batches. Each costs a read, and followers diverge in the latest ones.
+/// How many leader epochs a start compares with the batches. Each costs a read, and followers diverge in the latest
+/// ones.
 const CHECKED_EPOCHS: usize = 3;
 
 impl LogOpener<'_> {
-    /// Whether the log has records before its first leader epoch that were not deleted, or one of its latest epochs begins after
-    /// its first batch. With the latter, a leader would not see that a follower has other records there.
+    /// Whether the log has records before its first leader epoch that were not deleted, or one of its latest epochs
+    /// begins after its first batch. With the latter, a leader would not see that a follower has other records there.
     pub(super) fn begin_too_late(&self, epochs: &Epochs, segments: &[Arc<Segment>]) -> io::Result<bool> {
         let base = segments.first().map_or(0, |first| first.base_offset);
         let Some((first, later)) = epochs.entries().split_first() else {
@@ -40,7 +41,8 @@ impl LogOpener<'_> {
         Ok(epochs)
     }
 
-    /// Rebuilds the list after a clean stop if it lacks the `epoch` of the last batch, or contradicts the last two batches.
+    /// Rebuilds the list after a clean stop if it lacks the `epoch` of the last batch, or contradicts the last two
+    /// batches.
     pub(super) fn check_last_epoch(
         &mut self,
         epochs: &mut Epochs,
@@ -60,8 +62,9 @@ impl LogOpener<'_> {
         Ok(())
     }
 
-    /// Marks a batch as doubtful if it contradicts the `stored` epochs, and its neighbours do not. Unless the power fails, these are
-    /// stored before the batch. Only at the end of the log or of an epoch can a wrong epoch be in order.
+    /// Marks a batch as doubtful if it contradicts the `stored` epochs, and its neighbours do not. Unless the power
+    /// fails, these are stored before the batch. Only at the end of the log or of an epoch can a wrong epoch be in
+    /// order.
     pub(super) fn look_for_wrong_epoch(
         &mut self,
         segments: &[Arc<Segment>],
