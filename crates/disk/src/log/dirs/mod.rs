@@ -7,6 +7,7 @@ pub(super) mod activity;
 pub(super) mod dir;
 pub(super) mod dir_move;
 mod flush_times;
+mod found_folder;
 pub(super) mod handle;
 pub(super) mod loader;
 pub(super) mod maintenance;
