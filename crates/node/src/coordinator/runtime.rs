@@ -366,7 +366,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         state.activate(machine);
         // The log may end with records of the previous leader that are not committed yet. They are applied, too, so
         // replies must wait for them.
-        if let Some(end) = shard.partition.state().uncommitted_end() {
+        let uncommitted = shard.partition.state().uncommitted_end();
+        if let Some(end) = uncommitted {
             self.answer_once_committed(shard, &mut state, end, Vec::new());
         }
         self.execute_in_background(shard, &mut state, M::loaded);

@@ -290,11 +290,11 @@ impl FetchReader<'_> {
         }
         let offset = request.wanted.offset;
         // A consumer that should read from a closer replica gets its id and no records (KIP-392).
-        if let Some(rack) = &self.mode.rack
-            && let Some(closer) = partition
-                .state()
-                .preferred_replica(offset, |broker| self.view.is_in_rack(broker, rack))
-        {
+        let closer = self.mode.rack.as_ref().and_then(|rack| {
+            let is_close = |broker| self.view.is_in_rack(broker, rack);
+            partition.state().preferred_replica(offset, is_close)
+        });
+        if let Some(closer) = closer {
             return Ok(PartitionData {
                 preferred_read_replica: closer,
                 ..partition.offsets()

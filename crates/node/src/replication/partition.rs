@@ -262,6 +262,8 @@ impl Partition {
     }
 
     /// Locks the role and the log for reading. They cannot change while the guard lives.
+    /// Most other methods take this lock, too, and would deadlock.
+    /// Mind that a guard in the condition of an `if let` lives until the end of its block.
     pub(crate) fn state(&self) -> RwLockReadGuard<'_, PartitionState> {
         // A change of the role may be waiting for a follower's flush. Its readers must not occupy the threads of all
         // other clients.
