@@ -28,7 +28,7 @@ const MAX_SIMILAR_CHANGES: usize = 100;
 const RECOVERY_WINDOWS: usize = 6;
 
 /// Crates whose modules would mean little without the name of the crate.
-const NAMED_CRATES: [&str; 4] = ["http", "page", "system", "tls"];
+const NAMED_CRATES: [&str; 5] = ["format", "http", "page", "system", "tls"];
 
 /// Filters log messages by these levels, and writes them.
 pub struct Lines(pub Arc<ArcSwap<Levels>>);
