@@ -9,12 +9,15 @@
 
 mod invariants;
 pub(super) mod read;
+mod state;
+
+pub(crate) use state::PartitionState;
 
 use crate::replication::brokers::Brokers;
 use crate::replication::damage::LastFetched;
 use crate::replication::follower::FetcherClaim;
 use crate::replication::in_sync::Uncommitted;
-use crate::replication::leader::{FollowerFetch, Leader};
+use crate::replication::leader::FollowerFetch;
 pub use crate::replication::machine::Role;
 use crate::replication::machine::{Event, Metadata, ReplicaMachine};
 use crate::replication::session::FetchPartition;
@@ -26,7 +29,6 @@ use bytes::Bytes;
 use compact_str::CompactString;
 use invariants::WriteGuard;
 use ottla_decisions::metadata;
-use ottla_decisions::metadata::directory;
 use ottla_disk::log::{Access, AppendOptions, Log, Proof, ReadError, TimedOffset};
 pub use ottla_disk::log::{Appended, Hold, Writer};
 use ottla_messages::fetch_response::PartitionData;
@@ -38,7 +40,6 @@ use ottla_system::locks::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, LeaderEpoch, NO_TIMESTAMP, NodeId, Offset, PartitionId, PartitionKey, Timestamp, Uuid};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -59,24 +60,6 @@ pub struct Partition {
     pub(crate) tier: PartitionTier,
     /// See `flush_together`.
     pub(super) flush_queue: tokio::sync::Mutex<()>,
-}
-
-/// The log of a partition and its role there, under one lock. Appends wait while either changes.
-pub(crate) struct PartitionState {
-    pub(super) brokers: Arc<Brokers>,
-    pub log: Arc<Log>,
-    /// As the machine has decided it. Requests read it here, because it cannot change while they hold the lock.
-    pub role: Role,
-    /// While this broker leads: the leader epoch since which it has done so without interruption.
-    pub(super) leads_since: LeaderEpoch,
-    /// The size of the ISR in the metadata; `None` before the first metadata.
-    isr_size: Option<usize>,
-    /// The log dir of this replica according to the controller; `None` if the partition has no other replica.
-    pub directory: Option<Uuid>,
-    /// Set only if this broker is elected and the partition has other replicas.
-    pub(super) leader: Option<Mutex<Leader>>,
-    /// Whether this partition is in `Brokers::to_check`.
-    pub(super) awaits_check: AtomicBool,
 }
 
 /// Up to which offset a reader may see records.
@@ -156,16 +139,7 @@ impl Partition {
         brokers: Arc<Brokers>,
     ) -> Partition {
         let machine = ReplicaMachine::new(brokers.own);
-        let state = PartitionState {
-            brokers: brokers.clone(),
-            log,
-            role: machine.role(),
-            leads_since: -1,
-            isr_size: None,
-            directory: None,
-            leader: None,
-            awaits_check: AtomicBool::new(false),
-        };
+        let state = PartitionState::new(log, machine.role(), brokers.clone());
         Partition {
             traffic: brokers.topics.of(&topic),
             topic,
@@ -565,65 +539,6 @@ impl Partition {
             };
         };
         Ok(Some(found.into()))
-    }
-}
-
-impl PartitionState {
-    /// Call this after the role has changed from `before` to what the metadata demands.
-    fn follow_metadata(&mut self, known: &metadata::Partition, before: Role) {
-        let (own, now) = (self.brokers.own, self.brokers.now());
-        let (is_elected, is_new) = (known.leader == own, self.role != before);
-        if !before.leads {
-            self.leads_since = self.role.leader_epoch;
-        }
-        self.log.set_follower(!is_elected);
-        let size = known.isr.len();
-        if let Some(before) = self.isr_size.replace(size).filter(|_| is_elected) {
-            self.brokers.replication.isr_shrinks.add((size < before).into());
-            self.brokers.replication.isr_expands.add((size > before).into());
-        }
-        // Only other replicas could remove their records because of a wrong log dir.
-        self.directory = known.directory_of(own).filter(|_| known.replicas.len() > 1);
-        self.log.set_replicated(self.directory.is_some());
-        self.leader = match self.leader.take() {
-            _ if !is_elected || known.replicas.len() == 1 => None,
-            Some(leader) if !is_new => {
-                leader.lock().update(known, now);
-                Some(leader)
-            }
-            _ => {
-                // An only replica acknowledges records once they are flushed. Those that still wait for that are
-                // committed now, so that no follower joins the ISR and takes over without them.
-                if !is_new && self.role.leads && is_switched_on(Rule::CommitUnflushed) {
-                    self.log.advance_high_watermark(self.log.end_offset());
-                }
-                let begins = if is_new {
-                    self.log.end_offset()
-                } else {
-                    self.log.high_watermark()
-                };
-                Some(Mutex::new(Leader::begin(own, known, begins, now)))
-            }
-        };
-        if let Some(leader) = &self.leader {
-            let leader = leader.lock();
-            self.advance(&leader);
-            for id in leader.follower_ids().filter(|id| leader.is_first_of(*id)) {
-                self.brokers.awaited_followers.add(id, self.key(), now);
-            }
-        } else if is_new && self.role.leads {
-            self.commit(self.log.end_offset());
-        }
-    }
-
-    pub(super) fn key(&self) -> PartitionKey {
-        (self.log.topic_id(), self.log.partition())
-    }
-
-    /// Whether the controller has another log dir on record for this replica.
-    pub fn is_expected_elsewhere(&self, directory: Uuid) -> bool {
-        self.directory
-            .is_some_and(|expected| directory::is_real(expected) && expected != directory)
     }
 }
 
