@@ -132,13 +132,13 @@ mod tests {
         PartitionState::new(log.into(), role, Brokers::new(1, Arc::new(ManualClock::at(0))).into())
     }
 
-    /// The first of the replicas leads.
+    /// The first member of the ISR leads.
     fn elect(state: &mut PartitionState, leader_epoch: LeaderEpoch, replicas: &[NodeId], isr: &[NodeId]) {
         let known = metadata::Partition::new(0, replicas.to_vec(), vec![Uuid::ONE; replicas.len()], isr.to_vec());
         let before = std::mem::replace(
             &mut state.role,
             Role {
-                leads: replicas[0] == 1,
+                leads: isr[0] == 1,
                 leader_epoch,
             },
         );
@@ -184,7 +184,7 @@ mod tests {
         let wait = state.uncommitted_end();
         elect(&mut state, 2, &[1, 2], &[1, 2]);
         assert_eq!(state.uncommitted_end(), wait);
-        elect(&mut state, 3, &[2, 1], &[1, 2]);
+        elect(&mut state, 3, &[1, 2], &[2, 1]);
         assert_eq!(state.check_follower(2, -1), Err(ErrorCode::NotLeaderOrFollower));
         elect(&mut state, 4, &[1, 2], &[1, 2]);
         assert_ne!(state.uncommitted_end(), wait);
