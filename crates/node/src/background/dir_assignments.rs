@@ -51,7 +51,7 @@ pub async fn run(
         tokio::select! {
             () = replica_manager.planned.notified() => {}
             () = sleep(CREATION_PAUSE), if !postponed.is_empty() => {}
-            () = replica_manager.brokers.damage_found.notified() => may_take_long(|| replica_manager.note_damage()),
+            () = replica_manager.brokers.health_changed.notified() => may_take_long(|| replica_manager.note_damage()),
             _ = stop.wait_for(|stopping| *stopping) => break,
         }
         let replicas = replica_manager.replicas.clone();

@@ -246,7 +246,7 @@ impl<'a> Attempt<'a> {
         }
         if self.misses_remote_records() {
             may_take_long(|| self.log.degrade(Health::doubtful(self.log.log_start())))?;
-            self.partition.brokers.damage_found.notify_one();
+            self.partition.brokers.health_changed.notify_one();
             return Err(io::Error::other("it begins again after the records in remote storage"));
         }
         if !has_source {

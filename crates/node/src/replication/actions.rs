@@ -77,7 +77,7 @@ impl Partition {
             }
             Action::HandOver(fetch) => state.hand_over(&fetch)?,
             Action::StepAside => state.step_aside(),
-            Action::ReportHealth => self.brokers.damage_found.notify_one(),
+            Action::ReportHealth => self.brokers.health_changed.notify_one(),
 
             Action::Append { fetched, flushes_first } => {
                 let has_grown = state.append_fetched(fetched, flushes_first, now)?;
@@ -160,7 +160,7 @@ impl PartitionState {
 
     fn doubt_from(&self, offset: Offset) -> Result<(), Rejection> {
         let stored = self.log.degrade(Health::doubtful(offset));
-        self.brokers.damage_found.notify_one();
+        self.brokers.health_changed.notify_one();
         stored.map_err(|error| Rejection::new(ErrorCode::KafkaStorageError, error.to_string()))
     }
 
@@ -193,7 +193,7 @@ impl PartitionState {
         if self.log.doubt_end() {
             let (topic, index) = (self.log.topic(), self.log.partition());
             warn!("{topic}-{index} cannot be repaired here, so another replica has to lead");
-            self.brokers.damage_found.notify_one();
+            self.brokers.health_changed.notify_one();
         }
     }
 }

@@ -51,7 +51,7 @@ pub struct Brokers {
     /// Notified when `to_alter` gets an entry.
     pub isr_wanted: Notify,
     /// Notified when a log has become doubtful while the broker runs, or is no longer.
-    pub damage_found: Notify,
+    pub health_changed: Notify,
     /// Partitions whose logs wait for `background/repair.rs`.
     pub(crate) to_repair: Mutex<BTreeSet<PartitionKey>>,
     /// Notified when `to_repair` gets an entry, or an administrator accepts a loss.
@@ -97,7 +97,7 @@ impl Brokers {
             write_refused: Notify::new(),
             last_stuck: Mutex::default(),
             isr_wanted: Notify::new(),
-            damage_found: Notify::new(),
+            health_changed: Notify::new(),
             to_repair: Mutex::default(),
             repair_wanted: Notify::new(),
             next_check: AtomicI64::new(0),
