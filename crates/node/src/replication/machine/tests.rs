@@ -1,8 +1,8 @@
 //! Runs the scripts in `scripts/` on the machine of broker 1, whose partition has the replicas 1, 2 and 3.
 //!
-//! A line that begins with `>` is a command of `World::run`, and one with `#` is a comment. The other lines are the
-//! expected text: each event with the state after it, and the actions below. `RECORD=1 cargo test --lib
-//! replication::machine` writes that text, for you to read and check.
+//! A line that begins with `>` is a command of `World::run` or `World::response`, and one with `#` is a comment. The
+//! other lines are the expected text: each event with the state after it, and the actions below. `RECORD=1 cargo test
+//! --lib replication::machine` writes that text, for you to read and check.
 
 use super::*;
 use crate::replication::leader::FollowerFetch;
@@ -115,68 +115,7 @@ impl World {
             "check" => self.check(&given),
             "give-up-end" => self.send(Event::EndGivenUp),
 
-            "look-up" => self.respond(&given, Response::None(self.unflushed)),
             "records" => self.records(&given),
-            "diverging" => {
-                let theirs = Diverging {
-                    epoch: given.id("last_epoch").or(log.last_epoch).unwrap(),
-                    end: given.offset("at"),
-                    log_start: given.offset("start"),
-                    high_watermark: given.offset("high_watermark"),
-                    is_leader_damaged: given.has("leader_damaged"),
-                };
-                let (at, replaces_earlier) = (theirs.end, given.has("replaces_earlier"));
-                self.respond(
-                    &given,
-                    Response::Diverging {
-                        theirs,
-                        at,
-                        replaces_earlier,
-                    },
-                );
-            }
-            "deleted" => {
-                let (start, theirs, own) = (given.offset("start"), given.id("last_epoch").unwrap(), log.last_epoch);
-                self.respond(&given, Response::Deleted { start, theirs, own });
-            }
-            "serves" => self.respond(&given, Response::Serves),
-            "question" => {
-                let theirs = Question {
-                    start: given.offset("start"),
-                    end: given.offset("end"),
-                    last_epoch: given.id("last_epoch").unwrap_or(-1),
-                    high_watermark: 0,
-                };
-                let common = log
-                    .last_epoch
-                    .filter(|own| *own <= theirs.last_epoch)
-                    .map(|own| (own, log.end));
-                self.respond(
-                    &given,
-                    Response::Question {
-                        theirs,
-                        common,
-                        committed_epoch: log.last_epoch,
-                    },
-                );
-            }
-            "tiered" => self.respond(&given, Response::Tiered),
-            "out-of-range" => {
-                let theirs = Range {
-                    start: given.offset("start"),
-                    end: given.offset("end"),
-                };
-                let (skips_tier, epoch_end) = (given.has("skips_tier"), given.get("epoch_end"));
-                self.respond(
-                    &given,
-                    Response::OutOfRange {
-                        theirs,
-                        skips_tier,
-                        epoch_end,
-                        size: 0,
-                    },
-                );
-            }
             "flushed" => {
                 self.unflushed = Unflushed::default();
                 self.send(Event::CopyFlushed(self.epoch()));
@@ -199,7 +138,55 @@ impl World {
                     .find_map(|(flag, end)| given.has(flag).then_some(end)),
             })),
             "repair-succeeds" => self.send(Event::RepairSucceeded),
-            _ => panic!("unknown command: {command}"),
+            _ => self.respond(&given, self.response(name, &given)),
+        }
+    }
+
+    /// The leader's responses without records.
+    fn response(&self, name: &str, given: &Arguments<'_>) -> Response<'static> {
+        let log = self.log;
+        let (start, end) = (given.offset("start"), given.offset("end"));
+        match name {
+            "look-up" => Response::None(self.unflushed),
+            "diverging" => Response::Diverging {
+                theirs: Diverging {
+                    epoch: given.id("last_epoch").or(log.last_epoch).unwrap(),
+                    end: given.offset("at"),
+                    log_start: start,
+                    high_watermark: given.offset("high_watermark"),
+                    is_leader_damaged: given.has("leader_damaged"),
+                },
+                at: given.offset("at"),
+                replaces_earlier: given.has("replaces_earlier"),
+            },
+            "deleted" => Response::Deleted {
+                start,
+                theirs: given.id("last_epoch").unwrap(),
+                own: log.last_epoch,
+            },
+            "serves" => Response::Serves,
+            "question" => {
+                let last_epoch = given.id("last_epoch").unwrap_or(-1);
+                let common_epoch = log.last_epoch.filter(|own| *own <= last_epoch);
+                Response::Question {
+                    theirs: Question {
+                        start,
+                        end,
+                        last_epoch,
+                        high_watermark: 0,
+                    },
+                    common: common_epoch.map(|epoch| (epoch, log.end)),
+                    committed_epoch: log.last_epoch,
+                }
+            }
+            "tiered" => Response::Tiered,
+            "out-of-range" => Response::OutOfRange {
+                theirs: Range { start, end },
+                skips_tier: given.has("skips_tier"),
+                epoch_end: given.get("epoch_end"),
+                size: 0,
+            },
+            _ => panic!("unknown command: {name}"),
         }
     }
 
