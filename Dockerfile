@@ -2,7 +2,7 @@
 #
 #   docker build -t ottla .                      starts like apache/kafka; use --target confluent, bitnami or redpanda for the others
 
-FROM docker.io/library/rust:1.95.0-slim-trixie AS build
+FROM docker.io/library/rust:1.100.1-slim-trixie AS build
 RUN apt-get update && apt-get install -y --no-install-recommends bash-static busybox-static ca-certificates
 WORKDIR /source
 COPY . .

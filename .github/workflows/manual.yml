@@ -20,7 +20,7 @@ jobs:
       - uses: actions/checkout@v5
         with: { persist-credentials: false }
       - uses: actions/setup-python@v6
-        with: { python-version: "3.11" }
+        with: { python-version: "3.15" }
       - uses: taiki-e/install-action@v2
         with: { tool: mdbook@0.5.2 }
       - name: Check the pages and their links

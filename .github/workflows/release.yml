@@ -46,7 +46,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with: { persist-credentials: false }
-      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
+      - run: rustup toolchain install 1.100.1 --profile minimal && rustup default 1.100.1
       - run: scripts/release-macos
       - uses: actions/upload-artifact@v5
         with: { name: macos-program, path: target/aarch64-apple-darwin/dist/ottla, if-no-files-found: error }
@@ -59,9 +59,9 @@ jobs:
       - uses: actions/checkout@v5
         with: { persist-credentials: false }
       - uses: actions/setup-java@v5
-        with: { distribution: temurin, java-version: 17 }
+        with: { distribution: temurin, java-version: 25 }
       - run: sudo apt-get -qq update && sudo apt-get -qq install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static kcat
-      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
+      - run: rustup toolchain install 1.100.1 --profile minimal && rustup default 1.100.1
       - uses: actions/download-artifact@v6
         with: { name: macos-program, path: target/macos }
       - run: scripts/release --macos target/macos/ottla
@@ -81,7 +81,7 @@ jobs:
       - uses: actions/download-artifact@v6
         with: { name: packages }
       - uses: actions/setup-java@v5
-        with: { distribution: temurin, java-version: 17 }
+        with: { distribution: temurin, java-version: 25 }
       - name: Unpack the archive, and write and read a record
         run: |
           mkdir archive && cd archive
@@ -256,7 +256,7 @@ jobs:
       - uses: actions/download-artifact@v6
         with: { name: packages }
       - uses: actions/setup-node@v5
-        with: { node-version: 24, registry-url: "https://registry.npmjs.org" }
+        with: { node-version: 26, registry-url: "https://registry.npmjs.org" }
       - env:
           NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
         run: |
@@ -280,7 +280,7 @@ jobs:
       - uses: actions/download-artifact@v6
         with: { name: packages, path: target/packages }
       - uses: actions/setup-java@v5
-        with: { distribution: temurin, java-version: 17 }
+        with: { distribution: temurin, java-version: 25 }
       - env:
           GPG_PRIVATE_KEY: ${{ secrets.GPG_PRIVATE_KEY }}
           GPG_PASSPHRASE: ${{ secrets.GPG_PASSPHRASE }}

@@ -30,15 +30,15 @@ jobs:
           # The slow test of upgrades builds an earlier commit, so it needs the whole history.
           fetch-depth: ${{ inputs.all && '0' || '1' }}
       - uses: actions/setup-java@v5
-        with: { distribution: temurin, java-version: 17 }
+        with: { distribution: temurin, java-version: 25 }
       - uses: actions/setup-go@v6
-        with: { go-version: stable, cache: false }
+        with: { go-version: "1.27", cache: false }
       - uses: actions/setup-node@v5
-        with: { node-version: 20 }
+        with: { node-version: 26 }
       - uses: actions/setup-python@v6
-        with: { python-version: "3.11" }
+        with: { python-version: "3.15" }
       # A newer compiler may have lints that would fail a release which has passed everywhere else.
-      - run: rustup toolchain install 1.95.0 --profile minimal --component clippy,rustfmt && rustup default 1.95.0
+      - run: rustup toolchain install 1.100.1 --profile minimal --component clippy,rustfmt && rustup default 1.100.1
       - uses: taiki-e/install-action@v2
         with: { tool: cargo-deny }
       # Installs SeaweedFS for the tests of tiered storage.
@@ -56,5 +56,5 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with: { persist-credentials: false }
-      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
+      - run: rustup toolchain install 1.100.1 --profile minimal && rustup default 1.100.1
       - run: ulimit -n 10240 && cargo test --locked --no-fail-fast

@@ -63,7 +63,7 @@ pub fn follow(data: &[u8]) {
     };
     let mut replica = Replica::new(settings(), None, LogOutline::starting_at(Start::FORMATTED), now, 1);
     let mut hands = Hands::default();
-    let mut steps = data.chunks_exact(STEP);
+    let mut steps = data.as_chunks::<STEP>().0.iter();
     loop {
         let event = if std::mem::take(&mut hands.is_flushing) {
             Event::Flushed

@@ -177,7 +177,7 @@ fn synonyms(live: &LiveConfig, name: &str, names: &[String], sensitive: bool) ->
     let mut level = |values: &dyn Fn(&str) -> Option<String>, source: Source| {
         for name in names {
             if let Some(value) = values(name) {
-                let value = Some(value).filter(|_| !sensitive);
+                let value = (!sensitive).then_some(value);
                 found.push(Synonym {
                     name: name.clone(),
                     value,

@@ -201,8 +201,9 @@ impl Reader {
                     (_, Some(key), Some(_)) => Kind::Value { key },
                 },
             };
-            self.entries
-                .extend(Some(entry).filter(|_| record.offset >= self.position));
+            if record.offset >= self.position {
+                self.entries.push_back(entry);
+            }
             true
         });
         self.position = header.next_offset();

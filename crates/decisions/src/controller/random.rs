@@ -8,8 +8,8 @@ pub struct Random([u64; 4]);
 impl Random {
     pub fn new(seed: [u8; 32]) -> Random {
         let mut state = [0; 4];
-        for (word, bytes) in state.iter_mut().zip(seed.chunks_exact(8)) {
-            *word = bytes.iter().fold(0, |word, byte| (word << 8) | u64::from(*byte));
+        for (word, bytes) in state.iter_mut().zip(seed.as_chunks().0) {
+            *word = u64::from_be_bytes(*bytes);
         }
         // From a state of all zeros, the generator would return only zeros.
         if state == [0; 4] {

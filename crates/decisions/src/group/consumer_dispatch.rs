@@ -41,7 +41,7 @@ impl Groups {
             .unwrap_or_else(|refusal| ConsumerGroupHeartbeatResponse {
                 error_code: refusal.error.code(),
                 // Messages of unexpected errors are not sent to clients.
-                error_message: Some(refusal.message.into()).filter(|_| refusal.error != ErrorCode::UnknownServerError),
+                error_message: (refusal.error != ErrorCode::UnknownServerError).then(|| refusal.message.into()),
                 ..Default::default()
             })
     }

@@ -15,7 +15,6 @@ use ottla_messages::share_update_value::{self, ShareUpdateValue};
 use ottla_types::topics::SHARE_GROUP_STATE;
 use ottla_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::ops::Bound;
 
 /// Size of a state batch in a record.
@@ -307,9 +306,9 @@ impl Machine for ShareStates {
     type Command = Command;
     type Reply = Reply;
     type Record = Record;
-    type Timer = Infallible;
+    type Timer = !;
     type World = CoordinatorInputs;
-    type Event = Infallible;
+    type Event = !;
 
     fn decide(&mut self, world: &CoordinatorInputs, ticket: Ticket, command: Command) -> Decision<ShareStates> {
         let (records, reply) = match command {
@@ -331,7 +330,7 @@ impl Machine for ShareStates {
         matches!(command, Command::Snapshot(_))
     }
 
-    fn expire(&mut self, _: &CoordinatorInputs, timer: Infallible) -> Decision<ShareStates> {
+    fn expire(&mut self, _: &CoordinatorInputs, timer: !) -> Decision<ShareStates> {
         match timer {}
     }
 

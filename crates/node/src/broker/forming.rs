@@ -116,7 +116,7 @@ impl PeerQuery<'_> {
         decision
     }
 
-    async fn answer_others(&self, sockets: &[Bound], process: &Process) -> std::convert::Infallible {
+    async fn answer_others(&self, sockets: &[Bound], process: &Process) -> ! {
         let name = self.config.controller_listener_names().first();
         let is_first = |bound: &&Bound| name.is_some_and(|name| name.eq_ignore_ascii_case(&bound.endpoint.listener));
         let Some(Bound {
@@ -125,7 +125,7 @@ impl PeerQuery<'_> {
             ..
         }) = sockets.iter().find(is_first)
         else {
-            return std::future::pending().await;
+            std::future::pending::<!>().await
         };
         let (_, live) = watch::channel(Arc::new(LiveConfig::new(self.config.clone())));
         let (node_id, directory_id) = self.own;

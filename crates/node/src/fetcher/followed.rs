@@ -91,7 +91,7 @@ impl FollowedPartition {
 
     /// How many committed records it lacks, if that is known and it is not awaited.
     fn lag(&self) -> Option<Offset> {
-        Some(self.committed? - self.progress?.end).filter(|_| !self.is_awaited())
+        (!self.is_awaited()).then_some(self.committed? - self.progress?.end)
     }
 
     fn has_committed(&self) -> bool {

@@ -17,7 +17,6 @@ use ottla_system::{Tasks, TcpListener, TcpStream};
 use ottla_tls::{Secured, Stream};
 use ottla_types::Uuid;
 use ottla_types::protocol::header::Prefix;
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -42,7 +41,7 @@ pub struct EmptyNode {
 
 impl EmptyNode {
     /// Dropping the future also closes the connections.
-    pub async fn serve(self: &Arc<Self>, socket: &TcpListener) -> Infallible {
+    pub async fn serve(self: &Arc<Self>, socket: &TcpListener) -> ! {
         let (mut connections, mut count) = (Tasks::new(), 0);
         loop {
             tokio::select! {

@@ -161,7 +161,7 @@ impl Brokers {
         let mebibytes = i64::from(bytes.div_ceil(1 << 20));
         let take_turn = |next| (next <= now).then_some(now + CHECK_PAUSE_MS * mebibytes);
         self.next_check
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_turn)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, take_turn)
             .is_ok()
     }
 

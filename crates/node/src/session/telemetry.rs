@@ -67,10 +67,7 @@ impl Subscription {
 /// The subscription id. It differs between client instances, and changes with the metrics and the interval.
 fn id(metrics: &[CompactString], interval_ms: i64, instance: Uuid) -> i32 {
     let text = format!("[{}]{interval_ms}", metrics.join(", "));
-    let words = instance
-        .0
-        .chunks_exact(4)
-        .map(|word| word.iter().fold(0, |all, byte| all << 8 | u32::from(*byte)));
+    let words = instance.0.as_chunks().0.iter().copied().map(u32::from_be_bytes);
     words
         .fold(crc32c::crc32c(text.as_bytes()), |all, word| all ^ word)
         .cast_signed()

@@ -65,8 +65,9 @@ const STEP: usize = 32;
 /// use vector instructions.
 fn find_end(bytes: &[u8]) -> Option<usize> {
     let is_end = |byte: &u8| (*byte == b'\n') | (*byte == b'\r');
-    let has_end = |piece: &[u8]| piece.iter().fold(false, |found, byte| found | is_end(byte));
-    let before = bytes.chunks_exact(STEP).take_while(|piece| !has_end(piece)).count() * STEP;
+    let has_end = |piece: &[u8; STEP]| piece.iter().fold(false, |found, byte| found | is_end(byte));
+    let (pieces, _) = bytes.as_chunks();
+    let before = pieces.iter().take_while(|piece| !has_end(piece)).count() * STEP;
     let found = bytes.get(before..)?.iter().position(is_end);
     found.map(|at| before + at)
 }

@@ -189,7 +189,7 @@ fn settings(options: &ArgMatches) -> Result<Settings, ToolExit> {
     Ok(Settings {
         topics: pattern("topics")?,
         excluded_topics: options.get_one("exclude").cloned(),
-        groups: Some(pattern("groups")?).filter(|_| !pattern_text(options, "groups").is_empty()),
+        groups: (!pattern_text(options, "groups").is_empty()).then_some(pattern("groups")?),
         replication_factor: options.get_one("replication-factor").copied(),
         copies_acls: options.get_flag("acls"),
         copy_schemas,

@@ -75,7 +75,7 @@ impl CleanerState {
     /// Call this if a copy is given up that `Log::copy_begins` has announced.
     pub(crate) fn copy_ended(&self) {
         let less = |copies: usize| copies.checked_sub(1);
-        let _ = self.copies.fetch_update(Ordering::AcqRel, Ordering::Acquire, less);
+        let _ = self.copies.try_update(Ordering::AcqRel, Ordering::Acquire, less);
     }
 
     pub(crate) fn cuts(&self) -> u64 {
