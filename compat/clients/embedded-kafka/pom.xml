@@ -11,7 +11,7 @@
   <artifactId>embedded-kafka</artifactId>
   <version>1</version>
   <properties>
-    <java.version>17</java.version>
+    <java.version>25</java.version>
   </properties>
   <dependencies>
     <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter</artifactId></dependency>

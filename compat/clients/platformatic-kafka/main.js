@@ -1,7 +1,6 @@
 // @platformatic/kafka: main.js BOOTSTRAP PREFIX CASE... (see harness/matrix.py)
 import { Admin, Consumer, FetchIsolationLevels, Producer } from '@platformatic/kafka'
 import assert from 'node:assert'
-import zlib from 'node:zlib'
 
 const [bootstrap, prefix, ...names] = process.argv.slice(2)
 const T0 = BigInt(Date.now() - 3600000)
@@ -72,7 +71,6 @@ const offset = async (name, timestamp, partition = 0) =>
   (await admin.listOffsets({ topics: [{ name, partitions: [{ partitionIndex: partition, timestamp: BigInt(timestamp) }] }] }))[0].partitions[0].offset
 
 const codec = compression => async () => {
-  if (compression === 'zstd' && !zlib.zstdCompressSync) return 'needs Node 22'
   const name = await topic(`produce-${compression}`)
   const records = range(0, 20).map(i => ({
     key: i % 5 === 0 ? undefined : Buffer.from(`key-${i}`),
