@@ -262,7 +262,7 @@ class Site(contextlib.ExitStack):
         acknowledged = set().union(*(writer.acknowledged for writer in self.writers))
         try:
             return f"{len(acknowledged - set(self.cluster.consume('t')))} of {len(acknowledged)}"
-        except (RuntimeError, subprocess.TimeoutExpired):
+        except RuntimeError, subprocess.TimeoutExpired:
             return "cannot be read"
 
 

@@ -123,7 +123,7 @@ class Site(contextlib.ExitStack):
         try:
             begin()
             wait_until(lambda: self.probes.is_in_sync, timeout=self.patience)
-        except (TimeoutError, AssertionError, ValueError):
+        except TimeoutError, AssertionError, ValueError:
             return f"not done after {now() - began:.0f}"
         return now() - began
 

@@ -1,4 +1,4 @@
-"""Runs the real Apache Kafka from its Maven jars, as a reference for comparisons. Needs Maven and Java 17 or later.
+"""Runs the real Apache Kafka from its Maven jars, as a reference for comparisons. Needs Maven and Java 25 or later.
 
 usage: kafka broker start DIR [--port P] [--nodes N] [key=value ...]
                                        format DIR on first use, start every node that is not running, wait until all

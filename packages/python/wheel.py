@@ -32,7 +32,7 @@ def main(program, version, machine, folder, *licenses):
     files[f"{about}/METADATA"] = (
         f"Metadata-Version: 2.1\nName: ottla\nVersion: {version}\n"
         "Summary: A Kafka broker for tests, without Docker and Java\n"
-        "License: Apache-2.0\nRequires-Python: >=3.9\n"
+        "License: Apache-2.0\nRequires-Python: >=3.15\n"
     ).encode()
     tags = "".join(f"Tag: py3-none-{platform}\n" for platform in platforms)
     is_pure = "false" if program else "true"

@@ -10,8 +10,6 @@
 The pytest fixture `ottla` is such a broker, shared by the whole test run. `empty_ottla` also clears it first.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 import re

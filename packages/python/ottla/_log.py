@@ -1,7 +1,5 @@
 """Collects the warnings and events of brokers, and the errors of their clients, for the report of a failed test."""
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import json

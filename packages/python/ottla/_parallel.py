@@ -1,7 +1,5 @@
 """Keeps tests that run at the same time in one process from deleting each other's records."""
 
-from __future__ import annotations
-
 import contextlib
 import inspect
 import re
