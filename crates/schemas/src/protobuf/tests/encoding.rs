@@ -67,7 +67,7 @@ fn an_error_names_its_field() {
         (
             "repeated M a=1; uint32 b=2;",
             "{'a':[{},{'b':-1}]}",
-            "a[1].b: out of range",
+            "a[1].b: number too small",
         ),
         ("M a=1;", "{'a':{'b':null}}", "a.b: the schema has no such field"),
         (
