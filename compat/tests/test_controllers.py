@@ -54,6 +54,9 @@ def test_faults_of_controllers_lose_nothing(controllers, version, faults, enter,
             sig = rng.choice([SIGKILL, SIGSTOP, SIGSTOP, SIGTERM if len(victims) == 1 else SIGKILL])
             with contextlib.ExitStack() as outage:
                 for node in victims:
+                    if sig == SIGTERM and node.kind == "kafka":
+                        # Kafka closes its log under its own reader otherwise, and exits with an error.
+                        node.wait_for_log("The loader finished catching up")
                     if sig == SIGSTOP:
                         outage.enter_context(node.paused())
                     else:
