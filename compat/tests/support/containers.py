@@ -27,8 +27,10 @@ PODMAN_NEEDS = "root", "deb:runc", "deb:iptables", "deb:netavark", "deb:podman"
 def lay_out(root):
     """Creates the image's files around the program under test, which may need libraries, unlike the image's own."""
     run(ROOT / "packages/image/lay-out", root, ottla(), ROOT / "NOTICE")
-    for library in re.findall(r"(/\S+) \(", run("ldd", ottla(), check=False).stdout):
-        run("install -D", [library, f"{root}{library}"])
+    libraries = re.findall(r"(/\S+) \(", run("ldd", ottla(), check=False).stdout)
+    # The loader needs its cache to find those outside of the usual folders, as of a compiler in /opt.
+    for file in [*libraries, "/etc/ld.so.cache"] if libraries else []:
+        run("install -D", [file, f"{root}{file}"])
 
 
 @contextlib.contextmanager
