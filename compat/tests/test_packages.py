@@ -66,7 +66,7 @@ def test_reference_passes_the_tests_with_embedded_kafka(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
-@pytest.mark.parametrize("boot", ["3.2.12", "3.5.7", "4.0.0"])
+@pytest.mark.parametrize("boot", ["3.2.12", "3.5.7", "4.2.1"])
 def test_tests_with_embedded_kafka_pass_after_the_guides_changes(packages, boot):
     copy_spring_project(boot)
     add_jar_to_spring_project()
@@ -163,7 +163,7 @@ def test_mypy_accepts_the_wheel(packages):
 
 @full_builds
 def test_npm_package_works_with_jest_and_typescript(packages):
-    install_npm(packages, "jest@30 typescript@5")
+    install_npm(packages, "jest@30 typescript@7")
     config = {"preset": "ottla", "globals": {"ottla": {"topics": ["orders:2"], "schemaRegistry": True}}}
     run("node_modules/.bin/jest --rootDir tests/jest --config", [json.dumps(config)], timeout=120)
     run("node_modules/.bin/tsc --noEmit --strict --target es2022 --module node16 tests/types.ts")
@@ -375,6 +375,8 @@ def maven_with_jar(packages, *args):
     Path("tested.pom").write_text(pom)
     jar = find(packages, "*.jar")
     options = [f"-Dfile={jar}", f"-Dottla.version={jar.stem.removeprefix('ottla-junit-')}", f"-DargLine={JVM_OPTIONS}"]
+    # Spring Boot 2.7 chooses a release of this plugin that Maven 3.10 cannot run.
+    options += ["-Dmaven-install-plugin.version=3.2.0"]
     return maven("install:install-file test -DpomFile=tested.pom -Dottla.group=ottla.tested", options, *args)
 
 

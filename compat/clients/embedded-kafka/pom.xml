@@ -11,7 +11,8 @@
   <artifactId>embedded-kafka</artifactId>
   <version>1</version>
   <properties>
-    <java.version>25</java.version>
+    <!-- Spring Boot 2.7 and 3.2 cannot scan the classes of Java 25. -->
+    <java.version>17</java.version>
   </properties>
   <dependencies>
     <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter</artifactId></dependency>
