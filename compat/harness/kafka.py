@@ -19,6 +19,8 @@ TOOLS = read_properties(HERE / "kafka-tools.properties")
 # Those of kafka-run-class.sh, without its JMX agent, which would listen on every interface.
 JVM_OPTIONS = """-server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35
     -XX:+ExplicitGCInvokesConcurrent -Djava.awt.headless=true"""
+# Otherwise the JVM writes warnings about Kafka's libraries among the errors of a tool.
+JVM_OPTIONS += " --enable-native-access=ALL-UNNAMED --sun-misc-unsafe-memory-access=allow"
 POM = """<project><modelVersion>4.0.0</modelVersion><groupId>local</groupId><artifactId>jars</artifactId>
     <version>1</version><dependencies>{}</dependencies></project>"""
 DEPENDENCY = "<dependency><groupId>{}</groupId><artifactId>{}</artifactId><version>{}</version></dependency>"
