@@ -17,7 +17,7 @@ class KeyStores:
     def __init__(self, dir):
         self.dir = dir
         request = "openssl req -x509 -newkey rsa:2048 -nodes -days 30"
-        self._run(request, "-keyout ca.key -out ca.pem -subj /CN=authority")
+        self._run(request, "-keyout ca.key -out ca.pem -subj /CN=authority -addext keyUsage=keyCertSign")
         signed = "-CA ca.pem -CAkey ca.key -addext basicConstraints=CA:FALSE"
         hosts = "-addext subjectAltName=DNS:localhost,IP:127.0.0.1"
         # Java 17 cannot read keys with the current default encryption of openssl.
