@@ -33,6 +33,8 @@ REPLACEMENTS = {
     r"^(?: *\t[A-Z]\w+ *\n)+": sorted_lines,
     r"^(?: ?\t\(principal=.*\n?)+": sorted_lines,
     r"^((?:Adding|Current) ACLs for resource .*\n(?:\t.*\n)+\n?)+": sorted_resources,
+    # These fields are found by reflection, so their order depends on the JVM.
+    r'(?<="producer_send_success",).*(?=}$)': lambda match: ",".join(sorted(match[0].split(","))),
     # Kafka's tool prints the secrets of credentials, while Ottla's hides them.
     r"(?<==\[)-?\d+(, -?\d+){15,}(?=\])": "hidden",
     # Only Kafka's console consumer advertises this.
