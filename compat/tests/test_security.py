@@ -10,7 +10,7 @@ import jwt
 import pytest
 from jwt.algorithms import RSAAlgorithm
 
-from harness import matrix, wait_until
+from harness import Node, matrix, wait_until
 from harness.keystores import PASSWORD, KeyStores
 from harness.settings import QUICK_GROUPS, REPLICATED
 from support import security, slow
@@ -74,6 +74,15 @@ def test_login(stores, sasl_broker, protocol, client, mechanism):
     port = sasl_broker.second_port if protocol == "SASL_SSL" else sasl_broker.port
     env = login_env(stores, client, protocol, mechanism)
     assert_client_works(client, f"127.0.0.1:{port}", env, ["acks-all", "group-classic"])
+
+
+def test_the_right_to_create_a_topic_is_enough_to_create_it():
+    authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+    with Node({"authorizer.class.name": authorizer, "allow.everyone.if.no.acl.found": "true"}) as node:
+        node.tool("acls --add --allow-principal User:ANONYMOUS --operation Create --topic orders")
+        wait_until(lambda: "orders" in node.tool("acls --list"), "the broker knows the ACL")
+        assert node.tool("topics --create --topic orders") == "Created topic orders.\n"
+        assert "Request failed" not in node.log()
 
 
 @pytest.fixture(scope="module")

@@ -254,6 +254,11 @@ impl Field {
         self.base.starts_with(|first: char| first.is_ascii_uppercase())
     }
 
+    /// A topic is created even if its creator may not see its configs.
+    fn is_error(&self) -> bool {
+        self.name.ends_with("error_code") && self.name != "topic_config_error_code"
+    }
+
     /// Ottla's own structs are rarely sent, so they should take little room in the struct around them.
     fn is_boxed(&self) -> bool {
         self.name.starts_with("ottla_") && self.is_struct() && !self.array
@@ -426,7 +431,7 @@ impl Struct {
             } else if field.name == "topic_id" {
                 let visit = "if *value != Uuid::ZERO { visit(Mention::TopicId(*value)) }";
                 write!(names, "{each} {{ {visit} }} ").unwrap();
-            } else if field.name.ends_with("error_code") {
+            } else if field.is_error() {
                 write!(
                     errors,
                     "{each} {{ if *value != 0 {{ visit(Mention::Error(*value)) }} }} "
@@ -462,7 +467,7 @@ impl Struct {
         let mut code = String::from("None");
         for field in &self.fields {
             let name = &field.name;
-            if name.ends_with("error_code") {
+            if field.is_error() {
                 let text = name.replace("error_code", "error_message");
                 let text = if self.fields.iter().any(|field| field.name == text) {
                     format!("self.{text}.as_deref()")
