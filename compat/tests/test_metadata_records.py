@@ -43,7 +43,7 @@ def metadata_batches(node):
     batches, is_fenced, ids = [], {}, collections.defaultdict(dict)
     texts = kafka_tool("dump-log --cluster-metadata-decoder --files", log).stdout.split("\nbaseOffset")
     parsed = (list(map(json.loads, re.findall(r"(?m)payload: (\{.*\})$", text))) for text in texts)
-    for records in without_eligibility_of_unregistered_brokers(parsed):
+    for records in without_eligibility_during_moves(without_eligibility_of_unregistered_brokers(parsed)):
         batch = []
         for record in records:
             broker, fenced = record["data"].get("brokerId"), record["data"].get("fenced")
@@ -71,6 +71,18 @@ def without_eligibility_of_unregistered_brokers(batches):
             for record in records:
                 record["data"].pop("eligibleLeaderReplicas", None)
             records = [record for record in records if set(record["data"]) != {"topicId", "partitionId"}]
+        yield records
+
+
+def without_eligibility_during_moves(batches):
+    """A listed difference: only in Kafka, new replicas raise the minimum below which others stay eligible."""
+    adding = {}
+    for records in batches:
+        for data in (record["data"] for record in records if record["type"] == "PARTITION_CHANGE_RECORD"):
+            partition = data["topicId"], data["partitionId"]
+            adding[partition] = data.get("addingReplicas", adding.get(partition))
+            if adding[partition]:
+                data.pop("eligibleLeaderReplicas", None)
         yield records
 
 
