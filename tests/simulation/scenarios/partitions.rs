@@ -21,6 +21,7 @@ use crate::topics::{BRIEF, LATEST, NUMBERS, PARTS, Partition};
 use crate::writers::{batch, produced};
 use bytes::Bytes;
 use ottla_disk::storage::folder::MANIFEST;
+use ottla_messages::metadata_response::MetadataResponse;
 use ottla_records::build::BatchSpec;
 use ottla_system::simulated::{disk, net, random};
 use ottla_types::ErrorCode;
@@ -951,7 +952,12 @@ async fn follower_returns_between_batches(stage: &Stage) {
     stage.let_lead(1).await;
     stage.cluster.stop(2).await;
     stage.cluster.stop(3).await;
-    send_numbered(&mut client, 0).await;
+    // Until the leader knows that it is alone, it appends the batch.
+    let is_alone = |known: MetadataResponse| known.topics[0].partitions.iter().all(|it| it.isr_nodes == [1]);
+    while !client.metadata_of(1).await.is_ok_and(is_alone) {
+        sleep(Duration::from_millis(10)).await;
+    }
+    assert_eq!(send_numbered(&mut client, 0).await, Some(ErrorCode::NotEnoughReplicas));
     [2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
     stage.let_lead(1).await;
     expect_same_refusal(stage, &mut client, 0, ErrorCode::NotEnoughReplicas).await;
