@@ -33,6 +33,8 @@
     <dependency><groupId>org.apache.directory.server</groupId><artifactId>apacheds-mavibot-partition</artifactId><version>${apacheds}</version></dependency>
     <dependency><groupId>org.apache.directory.server</groupId><artifactId>apacheds-jdbm-partition</artifactId><version>${apacheds}</version></dependency>
     <dependency><groupId>org.apache.directory.api</groupId><artifactId>api-ldap-codec-standalone</artifactId><version>1.0.0</version></dependency>
+    <!-- Later releases leave it to the KDC to close a connection after its client has left. It never does, and its threads spin. -->
+    <dependency><groupId>org.apache.mina</groupId><artifactId>mina-core</artifactId><version>2.0.7</version></dependency>
     <dependency><groupId>org.bouncycastle</groupId><artifactId>bcpkix-jdk18on</artifactId><version>1.84</version></dependency>
     <dependency><groupId>org.junit.platform</groupId><artifactId>junit-platform-console</artifactId><version>1.13.1</version></dependency>
     <dependency><groupId>org.junit.jupiter</groupId><artifactId>junit-jupiter</artifactId><version>5.13.1</version></dependency>
