@@ -14,6 +14,7 @@ import java.util.concurrent.CompletableFuture;
 import kafka.server.BrokerServer;
 import kafka.server.ControllerServer;
 import kafka.server.KafkaConfig;
+import kafka.server.LogDirFailureTest;
 import kafka.server.SharedServer;
 import org.apache.kafka.metadata.properties.MetaPropertiesEnsemble;
 import org.junit.jupiter.api.extension.AfterEachCallback;
@@ -30,6 +31,11 @@ public class Servers implements BeforeEachCallback, AfterEachCallback {
 
     @Override
     public void beforeEach(ExtensionContext test) {
+        // By chance, the log dir that fails may hold the only replica of the group's offsets. A consumer that has
+        // noticed the loss of its coordinator reads nothing more, even with Kafka's brokers.
+        if (test.getRequiredTestInstance() instanceof LogDirFailureTest failure) {
+            failure.serverConfig().setProperty("offsets.topic.replication.factor", "2");
+        }
         constructions.add(mockConstruction(SharedServer.class, settings(), (shared, made) -> shared(shared, made.arguments())));
         constructions.add(mockConstruction(ControllerServer.class, settings(), (controller, made) -> {
             Server server = servers.get(made.arguments().get(0));
