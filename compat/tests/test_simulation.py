@@ -46,5 +46,5 @@ def test_random_schedules_find_no_race(scale, first_seed):
 @pytest.mark.slow
 @pytest.mark.parametrize(("rule", "model"), SCHEDULE_RULES.items())
 def test_random_schedules_notice_a_rule_that_is_switched_off(rule, model):
-    result = run(f"cargo schedules --model {model} --seeds 300", cwd=ROOT, env={"OTTLA_WITHOUT": rule}, check=False)
+    result = run(f"cargo schedules --model {model}", cwd=ROOT, env={"OTTLA_WITHOUT": rule}, check=False)
     assert "test failed" in result.stderr
