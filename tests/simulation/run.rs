@@ -257,15 +257,9 @@ fn folder(seed: u64) -> PathBuf {
 }
 
 async fn live(cluster: Arc<Cluster>, history: Arc<History>, scenario: Option<&Scenario>, seed: u64) {
-    let quorum = Arc::new(QuorumChecks::new(history.clone()));
-    wiretap::listen(quorum.clone());
-    if Voters::of_this_run() == Voters::Forming {
-        quorum.voters_change();
-        if !crate::scenarios::forming::form_with_faults(&cluster, &history).await {
-            return;
-        }
-    }
-    nodes().iter().for_each(|node| cluster.start(*node));
+    let Some(quorum) = start_nodes(&cluster, &history).await else {
+        return;
+    };
     let has_share_group = scenario.is_none() && Focus::of_this_run().has_optional_clients() && random::once_in(2);
     if has_share_group {
         // Before the topics, so that no broker serves a ShareFetch with the default isolation level.
@@ -331,6 +325,20 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, scenario: Option<&Sc
     let ends = ends_of_coordinators(&history, has_share_group).await;
     [supervisor, disks].iter().for_each(|task| task.abort());
     stop_and_compare(&cluster, &history, &ends).await;
+}
+
+/// Returns the checker of their quorum, or `None` if empty nodes fail to form a cluster.
+async fn start_nodes(cluster: &Arc<Cluster>, history: &Arc<History>) -> Option<Arc<QuorumChecks>> {
+    let quorum = Arc::new(QuorumChecks::new(history.clone()));
+    wiretap::listen(quorum.clone());
+    if Voters::of_this_run() == Voters::Forming {
+        quorum.voters_change();
+        if !crate::scenarios::forming::form_with_faults(cluster, history).await {
+            return None;
+        }
+    }
+    nodes().iter().for_each(|node| cluster.start(*node));
+    Some(quorum)
 }
 
 async fn play(scenario: &Scenario, cluster: Arc<Cluster>, history: Arc<History>) {
