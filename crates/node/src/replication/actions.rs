@@ -216,6 +216,7 @@ impl LogFacts {
             is_compacted: settings.batches.compacted,
             delete_retention_ms: settings.delete_retention_ms,
             replaces_deleted_records: **log.topic() == *SHARE_GROUP_STATE,
+            is_mirror: settings.mirror_source.is_some(),
         }
     }
 }
@@ -266,9 +267,9 @@ impl Notice {
             Notice::MissedCompaction => warn!(
                 "{topic}-{partition}: the leader has compacted records that this replica never got; it is copied again"
             ),
-            Notice::Truncated { from, high_watermark } => {
+            Notice::Truncated { from, committed_end } => {
                 let to = log.end_offset();
-                if to < high_watermark {
+                if to < committed_end {
                     warn!(target: FETCHER, %topic, partition, from, to,
                         "Replica truncated; it loses committed records that its leader does not have");
                 } else if to < from {

@@ -88,6 +88,19 @@ pub(crate) struct LogFacts {
     pub delete_retention_ms: i64,
     /// Whether records are deleted from it because later ones replace them.
     pub replaces_deleted_records: bool,
+    /// Whether `ottla mirror` or `ottla restore` writes it, with the offsets of another cluster.
+    pub is_mirror: bool,
+}
+
+impl LogFacts {
+    /// A truncation below this offset takes back what was committed.
+    ///
+    /// An empty mirror skips to the offset of its next batch. That raises its high watermark without a commit, so the
+    /// next leader may not have skipped. Going back is harmless, because a mirror gives no offset to another record.
+    pub(super) fn committed_end(&self) -> Offset {
+        let may_have_skipped = self.is_mirror && self.high_watermark == self.start;
+        if may_have_skipped { 0 } else { self.high_watermark }
+    }
 }
 
 /// The part of a log that the replica must not claim to have.
@@ -184,10 +197,10 @@ pub(crate) enum Notice {
     /// Serving would make the other replicas drop what is missing here, so the partition stays unavailable instead.
     CannotStepAside,
     MissedCompaction,
-    /// The log had this end and high watermark before it was truncated.
+    /// The log had this end and this `LogFacts::committed_end` before it was truncated.
     Truncated {
         from: Offset,
-        high_watermark: Offset,
+        committed_end: Offset,
     },
 }
 

@@ -428,7 +428,7 @@ impl<'a> Follower<'_, 'a> {
     /// A replica in the ISR keeps its committed records, because it may be elected at any moment. A leader that asks
     /// for such a cut is damaged. If it is not repaired, it will remove this replica from the ISR.
     fn check_cut(&self, from: Offset) -> Result<(), Refusal> {
-        if self.membership.is_in_isr && from < self.log.high_watermark {
+        if self.membership.is_in_isr && from < self.log.committed_end() {
             return Err(Refusal::CommittedRecords { from });
         }
         Ok(())
@@ -448,9 +448,9 @@ impl<'a> Follower<'_, 'a> {
     }
 
     fn log_truncation(&mut self) {
-        let (from, high_watermark) = (self.log.end, self.log.high_watermark);
+        let (from, committed_end) = (self.log.end, self.log.committed_end());
         self.actions
-            .push(Action::Log(Notice::Truncated { from, high_watermark }));
+            .push(Action::Log(Notice::Truncated { from, committed_end }));
     }
 
     fn progress(&self) -> FollowerProgress {

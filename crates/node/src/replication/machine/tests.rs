@@ -212,6 +212,7 @@ impl World {
             is_compacted: given.has("compacted"),
             delete_retention_ms: 10_000,
             replaces_deleted_records: given.has("replaces_deleted"),
+            is_mirror: given.has("mirror"),
         };
         self.missing_until = given.get("missing_until");
         self.unflushed.has_records = given.has("unflushed");
