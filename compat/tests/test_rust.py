@@ -1,6 +1,5 @@
 """Rust tests that need surroundings which `cargo test` cannot give them, and other builds of the workspace."""
 
-import os
 import tomllib
 
 import pytest
@@ -88,15 +87,13 @@ def test_clippy_accepts_the_simulated_builds(cfg):
 
 
 @pytest.mark.slow
-@pytest.mark.needs("micromamba")
+@pytest.mark.needs("rustup")
 def test_the_oldest_supported_rust_builds_the_workspace():
-    version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["rust-version"]
+    version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["rust-version"] + ".0"
     target = TARGET / f"rust-{version}"
-    if not (target / "toolchain/bin/cargo").exists():
-        run("micromamba create -qy -c conda-forge -p", [target / "toolchain", f"rust={version}"])
-    env = dict(PATH=f"{target}/toolchain/bin:{os.environ['PATH']}", CARGO_TARGET_DIR=target, CARGO_INCREMENTAL=0)
-    assert f"cargo {version}." in cargo("--version", **env)
-    cargo("build --workspace --locked --features ottla/s3", **env)
+    env = dict(RUSTUP_HOME=target / "rustup", CARGO_TARGET_DIR=target, CARGO_INCREMENTAL=0)
+    run("rustup toolchain install --profile minimal --no-self-update", version, env=env)
+    cargo("build --workspace --locked --features ottla/s3", f"rustup run {version}", **env)
 
 
 @pytest.mark.slow
