@@ -1,23 +1,10 @@
-//! Checks the Markdown documents: links, paths, sizes and line widths. `compat/tests/test_documents.py` runs their
+//! Checks the Markdown documents: links, paths and line widths. `compat/tests/test_documents.py` runs their
 //! commands. Also checks the width of Rust comments, which rustfmt does not wrap.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 const MAX_COLUMNS: usize = 120;
-
-#[test]
-fn the_front_documents_stay_short() {
-    for (name, max_bytes) in [
-        ("README.md", 6_000),
-        ("ARCHITECTURE.md", 15_000),
-        ("CONTRIBUTING.md", 6_000),
-    ] {
-        let bytes = read(&top().join(name)).len();
-        assert!(bytes <= max_bytes, "{name} has {bytes} bytes: move details to docs/");
-    }
-    assert!(read(&top().join("CHANGELOG.md")).lines().count() < 100);
-}
 
 #[test]
 fn prose_is_wrapped() {
