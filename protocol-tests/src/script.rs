@@ -5,6 +5,7 @@
 //!     as USER USER …                           sends each further request once as each of these users (PLAIN login)
 //!     NAME VERSIONS JSON                       a request in each of these versions (`3`, `0-13`)
 //!     silent NAME VERSIONS JSON                a request without a response
+//!     fixed TICKET NAME VERSIONS JSON          a request whose response Kafka has changed since, with this bug fix
 //!     raw HEX                                  sends these bytes, then reads any response
 //!     save VARIABLE = PATH                     saves a part of the latest response (`topics.0.topic_id`)
 //!     until PATH = JSON                        repeats the latest request until the response has this value
@@ -20,6 +21,9 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Separates the title of an exchange from the ticket of the Kafka bug fix that changed its response.
+pub const FIXED_BY: &str = ", fixed by ";
 
 /// Values saved by `save`. Later scripts can use them, too.
 pub type Saved = HashMap<String, Value>;
@@ -37,6 +41,8 @@ struct Runner<'a> {
     on_response: OnResponse<'a>,
     latest: Option<(String, i16, String)>,
     answer: Value,
+    /// The ticket that the current line names with `fixed`.
+    ticket: Option<String>,
     exchanges: usize,
     transcript: String,
     /// Where the latest response begins in `transcript`.
@@ -61,6 +67,7 @@ pub fn run(
         on_response,
         latest: None,
         answer: Value::Null,
+        ticket: None,
         exchanges: 0,
         transcript: String::new(),
         said_from: 0,
@@ -103,6 +110,12 @@ impl Runner<'_> {
                 self.saved.insert(name.into(), at(&self.answer, path).clone());
             }
             "until" => self.until(rest),
+            "fixed" => {
+                let (ticket, request) = rest.split_once(' ').unwrap();
+                self.ticket = Some(ticket.into());
+                self.request(request, true);
+                self.ticket = None;
+            }
             "silent" => self.request(rest, false),
             _ => self.request(line, true),
         }
@@ -135,7 +148,10 @@ impl Runner<'_> {
             Some(answer) => normal(name, answer, self.saved).to_string(),
             None => "closed".into(),
         };
-        self.transcript += &format!("{title}\n{told}\n\n");
+        self.transcript += &match &self.ticket {
+            Some(ticket) => format!("{title}{FIXED_BY}{ticket}\n{told}\n\n"),
+            None => format!("{title}\n{told}\n\n"),
+        };
         self.said_from = self.transcript.len() - told.len() - 2;
         match (answer, title.split_once(" as ")) {
             (Some(answer), _) => self.answer = answer,

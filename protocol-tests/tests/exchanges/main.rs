@@ -3,13 +3,16 @@
 //! controller-only node at `CONTROLLER_SERVERS`, and `access/` against the broker with users at `SASL_SERVERS`.
 //! `kafka-4.4/` has what that release added, and runs against the broker at `KAFKA_4_4_SERVERS`. Without these
 //! variables, the test starts the nodes itself. Each response must also pass the independent codec.
+//!
+//! An exchange that a script marks as `fixed` is a named exception: the recorded release has a bug there. Its expected
+//! response is Ottla's, and it is not compared when the scripts run against Kafka.
 
 mod independent_codec;
 mod server;
 
 use protocol_tests::declarations::Declarations;
 use protocol_tests::script;
-use protocol_tests::script::Saved;
+use protocol_tests::script::{FIXED_BY, Saved};
 use server::Server;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
@@ -37,6 +40,7 @@ fn the_additions_of_kafka_4_4_match_that_release() {
 fn run_scripts(folder: &str, variable: &str, start: fn() -> Server) {
     let home = Path::new(env!("CARGO_MANIFEST_DIR"));
     let server = env::var(variable).map_or_else(|_| start(), Server::external);
+    let is_kafka = env::var_os(variable).is_some();
     let declarations = Declarations::load();
     let mut exchanges = 0;
     let mut wrong = Vec::new();
@@ -54,15 +58,13 @@ fn run_scripts(folder: &str, variable: &str, start: fn() -> Server) {
         };
         let (said, count) = script::run(&declarations, &server.address, &text, &mut saved, &mut cross_check);
         exchanges += count;
-        let expected = home.join("expected").join(folder).join(&name);
-        if env::var_os("RECORD").is_some() {
-            fs::write(&expected, &said).unwrap();
-        } else {
-            wrong.extend(differences(
-                &name,
-                &fs::read_to_string(&expected).unwrap_or_default(),
-                &said,
-            ));
+        let expected_path = home.join("expected").join(folder).join(&name);
+        let expected = fs::read_to_string(&expected_path).unwrap_or_default();
+        match (env::var_os("RECORD").is_some(), is_kafka) {
+            (true, true) => fs::write(&expected_path, &said).unwrap(),
+            (true, false) => fs::write(&expected_path, with_fixed_exchanges(&expected, &said)).unwrap(),
+            (false, true) => wrong.extend(differences(&name, &with_fixed_exchanges(&expected, &said), &said)),
+            (false, false) => wrong.extend(differences(&name, &expected, &said)),
         }
     }
     println!("{exchanges} exchanges, {} of them wrong", wrong.len());
@@ -77,6 +79,17 @@ fn scripts(folder: &Path) -> Vec<PathBuf> {
         .collect();
     paths.sort();
     paths
+}
+
+/// Returns the expected transcript, with the exchanges that are marked as `fixed` taken from the actual one.
+fn with_fixed_exchanges(expected: &str, actual: &str) -> String {
+    let mut exchanges: Vec<&str> = expected.split("\n\n").collect();
+    for (exchange, actual) in exchanges.iter_mut().zip(actual.split("\n\n")) {
+        if actual.lines().next().is_some_and(|title| title.contains(FIXED_BY)) {
+            *exchange = actual;
+        }
+    }
+    exchanges.join("\n\n")
 }
 
 /// Lists the exchanges with unexpected responses and the lines that differ.
