@@ -4,10 +4,10 @@ use ottla_config::providers::expand;
 use ottla_config::verdict::{Verdict, shown};
 use ottla_config::{BrokerConfig, Properties};
 use ottla_node::broker::check_security;
+use ottla_security::config_providers;
 use ottla_security::jaas_file;
 use ottla_system::print_line;
 use ottla_tier::settings::Settings as TierSettings;
-use ottla_tools::config_providers;
 use std::error::Error;
 
 /// Prints a line for each key. Valid values are left out, because they may be secret. Fails if a node would not start.

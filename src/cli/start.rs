@@ -9,11 +9,12 @@ use ottla_config::{BrokerConfig, Properties, registry};
 use ottla_format::World;
 use ottla_format::start::{all_dirs, would_create_cluster};
 use ottla_images::ImageLogging;
+use ottla_security::config_providers;
 use ottla_security::jaas_file;
 use ottla_system as system;
 use ottla_system::Scratch;
 use ottla_tools::server_properties::{checked, choose_log_format, read};
-use ottla_tools::{config_providers, shell_word};
+use ottla_tools::shell_word;
 use std::error::Error;
 use std::path::{Path, PathBuf};
 

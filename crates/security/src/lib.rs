@@ -2,6 +2,7 @@
 //!
 //! - `tls` reads the settings `ssl.*`, and has the key stores of a node's listeners.
 //! - `jaas` parses a login, and `jaas_file` finds the logins in Java's JAAS file.
+//! - `config_providers` reads the files and environment variables that values like `${file:…}` refer to.
 //! - `oauth` gets and checks the tokens of identity providers.
 //! - `kerberos` uses the library of the system, in builds with the feature `gssapi`.
 //!
@@ -9,6 +10,7 @@
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![warn(clippy::unwrap_used)]
 
+pub mod config_providers;
 mod error;
 pub mod jaas;
 pub mod jaas_file;

@@ -28,7 +28,6 @@ mod balance;
 mod broker_api_versions;
 mod cluster;
 mod commands;
-pub mod config_providers;
 mod config_requests;
 mod configs;
 mod console_consumer;

@@ -1,10 +1,10 @@
 //! Reads properties for tools, from files and from `key=value` arguments.
 
-use crate::config_providers;
 use crate::exit::ToolExit;
 use crate::options::Options;
 use ottla_config::providers::expand;
 use ottla_config::{Properties, properties};
+use ottla_security::config_providers;
 use std::io;
 
 /// Reads a client's properties, and resolves the variables of its config providers.

@@ -1,9 +1,9 @@
 //! Reads and checks the configuration file of a node, for a start and for `kafka-storage`.
 
-use crate::config_providers;
 use ottla_config::broker::LOG_FORMAT;
 use ottla_config::providers::expand;
 use ottla_config::{BrokerConfig, ConfigError, Properties, properties};
+use ottla_security::config_providers;
 use ottla_system as system;
 use std::path::Path;
 
