@@ -1,6 +1,6 @@
 //! `ottla --check-config`: says what a start would do with each setting. It creates no file and opens no port.
 
-use ottla_config::providers::expand;
+use ottla_config::providers::{check_secrets, expand};
 use ottla_config::verdict::{Verdict, shown};
 use ottla_config::{BrokerConfig, Properties};
 use ottla_node::broker::check_security;
@@ -12,6 +12,7 @@ use std::error::Error;
 
 /// Prints a line for each key. Valid values are left out, because they may be secret. Fails if a node would not start.
 pub fn run(given: &Properties) -> Result<(), Box<dyn Error>> {
+    check_secrets(given, config_providers::open)?;
     let given = expand(given, config_providers::open)?;
     let whole = read_as_at_a_start(given.clone()).map_err(|error| error.to_string());
     let mut refused = 0;

@@ -7,6 +7,7 @@
 //! | 2023-34455 | a batch claims a huge uncompressed size | `program/frames.rs`: batches_with_wrong_header_fields_are_refused |
 //! | 2023-25194, 2025-27818, 2025-27819 | login modules that load code | here |
 //! | 2024-31141 | a configuration can read any file or variable | `program/start_up.rs`: config_providers_read_files_folders_and_the_environment |
+//! | 2026-112375 | a dynamic config reveals the content of a file | `program/dynamic_secrets.rs` |
 //! | 2024-56128 | SCRAM does not check the nonce | `crates/decisions/src/auth/sasl/scram.rs` |
 //! | 2025-27817 | the URL of a token provider may be any address or file | `crates/security/src/oauth/client_settings.rs` |
 //! | 2026-33557, 2026-110985 | unsigned tokens | `program/bearer.rs`: a_broker_that_cannot_verify_oauthbearer_tokens_does_not_start |

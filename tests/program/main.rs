@@ -16,6 +16,7 @@ mod coordinator_of_transactions;
 mod damage;
 mod doctor;
 mod dynamic;
+mod dynamic_secrets;
 mod extreme_limits;
 mod failover;
 mod fetch_sessions;

@@ -6,7 +6,7 @@
 use crate::error::ConfigError;
 use crate::key::{Key, ValueType};
 use crate::values::Values;
-use crate::{BrokerConfig, LiveConfig, Properties, group, keys, live, mirror, topic, value};
+use crate::{BrokerConfig, LiveConfig, Properties, group, keys, live, mirror, providers, topic, value};
 use ottla_types::NodeId;
 use std::collections::{HashMap, HashSet};
 
@@ -363,6 +363,8 @@ impl Rules<'_> {
             "log.retention.ms" if new.is_some_and(|text| value::trim(text).parse() == Ok(0)) => {
                 refuse("log.retention.ms must be unlimited (-1) or, greater than or equal to 1")
             }
+            // Only the nodes that use the value can resolve a reference.
+            _ if new.is_some_and(providers::has_reference) => live::check_reference(name, new.unwrap_or_default()),
             _ if !self.forwarded => new.and_then(|text| live::type_error(name, text)).map_or(Ok(()), Err),
             _ => Ok(()),
         }

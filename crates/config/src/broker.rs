@@ -6,11 +6,11 @@ use crate::reserve::RESERVED_BYTES;
 use crate::value::Value;
 use crate::values::Values;
 use crate::voters::Address;
-use crate::{Properties, cross_checks, implicit, keys, listener, registry, topic, voters};
+use crate::{Properties, cross_checks, implicit, keys, listener, live, registry, topic, voters};
 use ottla_types::NodeId;
 use ottla_types::Uuid;
 use std::any::Any;
-use std::fmt::Debug;
+use std::fmt::{Debug, Display};
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
@@ -102,6 +102,8 @@ pub struct BrokerConfig {
     pub has_exporter_metrics: bool,
     /// Empty until the first key is loaded.
     pub key_cache: Arc<OnceLock<Box<dyn KeyCache>>>,
+    /// The dynamic configs whose values come from a config provider and could be quoted in an error message.
+    pub(super) resolved_keys: Vec<String>,
     /// Problems that do not prevent the start. They are logged once.
     pub warnings: Vec<String>,
 }
@@ -185,6 +187,7 @@ impl BrokerConfig {
             has_exporter_metrics: values.boolean("ottla.metrics.kafka.exporter.enable"),
             warnings: Vec::new(),
             key_cache: Arc::default(),
+            resolved_keys: Vec::new(),
             implicit,
             has_dynamic_advertised_listeners: false,
             is_http_implicit: false,
@@ -208,6 +211,18 @@ impl BrokerConfig {
     /// was set, both are here.
     pub fn given(&self) -> &Properties {
         &self.given
+    }
+
+    /// Returns the reason why settings could not be applied, unless it may quote a value that a config provider has
+    /// resolved. `family` is the part that the names of those settings share, such as `ssl.`.
+    pub fn printable_reason(&self, family: &str, reason: impl Display) -> String {
+        match self.resolved_keys.iter().find(|name| name.contains(family)) {
+            Some(name) => format!(
+                "The settings {family}* cannot be applied. {}",
+                live::reason_is_hidden(name)
+            ),
+            None => reason.to_string(),
+        }
     }
 
     /// Address for metrics and health checks. `None` if it is not configured.

@@ -8,7 +8,7 @@ use crate::error::ConfigError;
 use crate::key::{Key, ValueType};
 use crate::reserve::RESERVED_BYTES;
 use crate::values::Values;
-use crate::{LiveConfig, Properties, group, keys, live, mirror, topic};
+use crate::{LiveConfig, Properties, group, keys, live, mirror, providers, topic};
 use std::collections::HashSet;
 
 /// Source of a value, with the numbers from DescribeConfigs.
@@ -39,6 +39,15 @@ pub struct Synonym {
     pub source: Source,
 }
 
+impl Synonym {
+    /// Returns true if a config provider supplies the value of this dynamic config. The synonym shows the reference,
+    /// and the resolved value must stay hidden: otherwise, changing a config would be a way to read any secret.
+    fn is_dynamic_reference(&self) -> bool {
+        matches!(self.source, Source::DynamicBroker | Source::DynamicDefaultBroker)
+            && self.value.as_deref().is_some_and(providers::has_reference)
+    }
+}
+
 /// One key in the response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
@@ -48,7 +57,8 @@ pub struct Entry {
     /// Whether the key cannot be changed at run time.
     pub read_only: bool,
     pub source: Source,
-    /// True for passwords, and for unknown keys because they might be passwords.
+    /// True for passwords, for unknown keys because they might be passwords, and for dynamic configs that a config
+    /// provider resolves.
     pub sensitive: bool,
     /// All places where the value is set, sorted by precedence. The first one is in force.
     pub synonyms: Vec<Synonym>,
@@ -64,7 +74,7 @@ impl Entry {
     }
 
     fn new(name: &str, key: Option<&'static Key>, value: Option<String>, synonyms: Vec<Synonym>) -> Entry {
-        let sensitive = is_sensitive(name, key);
+        let sensitive = is_sensitive(name, key) || synonyms.first().is_some_and(Synonym::is_dynamic_reference);
         Entry {
             name: name.to_owned(),
             value: value.filter(|_| !sensitive),
@@ -86,6 +96,11 @@ fn is_sensitive(name: &str, key: Option<&Key>) -> bool {
 /// Whether the value of a broker's key must not be shown.
 pub fn is_broker_secret(name: &str) -> bool {
     is_sensitive(name, broker_key(name).or_else(|| keys::own(name)))
+}
+
+/// Returns true if this broker key is known to hold a password, a private key or a JAAS configuration.
+pub(crate) fn is_password(name: &str) -> bool {
+    broker_key(name).is_some_and(Key::is_sensitive)
 }
 
 /// The key of a listener has the same type as the general key.
@@ -220,22 +235,24 @@ pub fn created_topic(live: &LiveConfig, own: &Properties) -> Vec<Entry> {
         .iter()
         .filter(|key| !key.is_internal() || own.contains_key(key.name));
     let entry = |key: &'static Key| {
-        let found = own.get(key.name).map(|text| (text.clone(), Source::Topic));
+        let found = own.get(key.name).map(|text| (Some(text.clone()), Source::Topic));
         let level = |values: &Properties, source: Source| {
             let set = key
                 .synonyms()
                 .iter()
                 .find_map(|(name, factor)| Some((values.get(*name)?, *factor)));
-            set.map(|(text, factor)| (converted(text, factor), source))
+            set.map(|(text, factor)| {
+                (
+                    (!providers::has_reference(text)).then(|| converted(text, factor)),
+                    source,
+                )
+            })
         };
         let found = found
             .or_else(|| level(&live.for_this, Source::DynamicBroker))
             .or_else(|| level(&live.for_all, Source::DynamicDefaultBroker))
             .or_else(|| level(live.start.given(), Source::StaticBroker));
-        let (value, source) = match found {
-            Some((value, source)) => (Some(value), source),
-            None => (key.default_text().map(str::to_owned), Source::Default),
-        };
+        let (value, source) = found.unwrap_or_else(|| (key.default_text().map(str::to_owned), Source::Default));
         Entry {
             source,
             ..Entry::new(key.name, Some(key), value, Vec::new())

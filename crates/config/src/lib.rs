@@ -24,7 +24,7 @@ mod implicit;
 pub mod key;
 pub mod keys;
 pub mod listener;
-pub(crate) mod live;
+pub mod live;
 pub mod loggers;
 pub mod mirror;
 pub mod properties;

@@ -3,16 +3,46 @@
 //!
 //! A change passes through here twice. `validate` refuses it before it is written to the metadata log. `with` applies
 //! what the log contains; it cannot refuse any more, so it skips invalid values with a warning.
+//!
+//! A dynamic value may refer to a config provider, as in `${file:/etc/secrets.properties:password}`. Two rules apply:
+//!
+//! - A reference that cannot be resolved is never used as the value, because its text would become the password.
+//! - A resolved value never appears in an error or a warning. Otherwise, anyone who may change a config could read every
+//!   secret of the node (CVE-2026-112375).
 
 use crate::error::ConfigError;
 use crate::key::Origin;
+use crate::providers::{Providers, has_reference};
 use crate::values::Values;
 use crate::{BrokerConfig, Properties, keys, reconfigure};
+use std::fmt::Debug;
 use std::mem::take;
 use std::sync::Arc;
 
 /// Normally a static key. It can be changed at run time only with `BrokerConfig::has_dynamic_advertised_listeners`.
 const ADVERTISED: &str = "advertised.listeners";
+
+/// Keys whose dynamic values cannot refer to a config provider. The controller reads some of them from the metadata log,
+/// and the others are visible to clients.
+const WITHOUT_REFERENCES: [&str; 6] = [
+    ADVERTISED,
+    "cordoned.log.dirs",
+    "listener.security.protocol.map",
+    "listeners",
+    "min.insync.replicas",
+    "unclean.leader.election.enable",
+];
+
+/// Turns the stored text of a dynamic config into its value. It may read files, so `ottla_security` implements it.
+pub trait Resolver: Debug + Send + Sync {
+    /// Replaces all references to config providers.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a reference cannot be resolved, or if the node does not allow the value. The error must not contain
+    /// anything that a provider has read.
+    fn resolve(&self, name: &str, text: &str) -> Result<String, ConfigError>;
+}
 
 /// A configuration with all its sources.
 #[derive(Clone, Debug)]
@@ -23,6 +53,10 @@ pub struct LiveConfig {
     pub(super) for_all: Properties,
     /// The valid dynamic configs for this broker. They override `for_all`.
     pub(super) for_this: Properties,
+    /// The values of the dynamic configs that contain references, by their stored text.
+    resolved: Properties,
+    /// `None` in the controller's state machine, which does no I/O and therefore ignores values with references.
+    resolver: Option<Arc<dyn Resolver>>,
     /// The three sources combined.
     current: Arc<BrokerConfig>,
 }
@@ -52,6 +86,16 @@ impl LiveConfig {
             start,
             for_all: Properties::new(),
             for_this: Properties::new(),
+            resolved: Properties::new(),
+            resolver: None,
+        }
+    }
+
+    /// Enables references to config providers in dynamic configs.
+    pub fn with_resolver(self, resolver: Arc<dyn Resolver>) -> LiveConfig {
+        LiveConfig {
+            resolver: Some(resolver),
+            ..self
         }
     }
 
@@ -60,13 +104,13 @@ impl LiveConfig {
         &self.current
     }
 
-    /// Applies the dynamic configs for all brokers and for this one. Invalid values are ignored: they were checked when
-    /// they were written, but perhaps against another configuration file.
+    /// Applies the dynamic configs for all brokers and for this one, and resolves their references again. Invalid values
+    /// are ignored: they were checked when they were written, but perhaps against another configuration file.
     pub fn with(&self, for_all: &Properties, for_this: &Properties) -> Update {
         let mut warnings = Vec::new();
         let mut config = self.clone();
-        config.for_all = self.keep_usable(for_all, false, &mut warnings);
-        config.for_this = self.keep_usable(for_this, true, &mut warnings);
+        config.for_all = config.keep_usable(for_all, false, &mut warnings);
+        config.for_this = config.keep_usable(for_this, true, &mut warnings);
         let combined = config.combined(&mut warnings).or_else(|_| {
             config.drop_conflicts(&mut warnings);
             config.combined(&mut Vec::new())
@@ -75,16 +119,70 @@ impl LiveConfig {
             Ok(current) => config.current = Arc::new(current),
             Err(error) => warnings.push(format!("Dynamic configs could not be applied: {error}")),
         }
+        let is_in_use = |text: &String| {
+            config
+                .for_all
+                .values()
+                .chain(config.for_this.values())
+                .any(|it| it == text)
+        };
+        config.resolved.retain(|text, _| is_in_use(text));
         Update { config, warnings }
     }
 
     /// The properties file with both levels of dynamic configs on top.
     fn combined(&self, warnings: &mut Vec<String>) -> Result<BrokerConfig, ConfigError> {
-        let mut given = self.start.given().clone();
-        overlay(&mut given, &self.for_all);
-        overlay(&mut given, &self.for_this);
+        let mut given = self.given();
         clamp(&mut given, self.start.values(), warnings);
-        self.start.with_given(given)
+        let mut combined = self.start.with_given(given)?;
+        combined.resolved_keys = self.quotable_references().map(|(name, _)| name.clone()).collect();
+        Ok(combined)
+    }
+
+    /// The texts of all three sources, with references resolved.
+    fn given(&self) -> Properties {
+        let mut given = self.start.given().clone();
+        for (name, text) in self.for_all.iter().chain(&self.for_this) {
+            overlay(&mut given, name, self.resolved.get(text).unwrap_or(text));
+        }
+        given
+    }
+
+    /// The dynamic configs whose resolved values an error message could quote.
+    fn quotable_references(&self) -> impl Iterator<Item = (&String, &String)> {
+        let dynamic = self.for_all.iter().chain(&self.for_this);
+        dynamic.filter(|(name, text)| is_quotable_reference(name, text))
+    }
+
+    fn without_quotable_references(&self) -> LiveConfig {
+        let mut config = self.clone();
+        config.for_all.retain(|name, text| !is_quotable_reference(name, text));
+        config.for_this.retain(|name, text| !is_quotable_reference(name, text));
+        config.current = config.combined(&mut Vec::new()).map_or(self.start.clone(), Arc::new);
+        config
+    }
+
+    /// Runs a check of the change from this configuration to `next`. Its error is passed on only if the check fails in
+    /// the same way without the resolved values, which proves that the error does not quote them.
+    fn check_discreetly(
+        &self,
+        next: &LiveConfig,
+        check: impl Fn(&LiveConfig, &LiveConfig) -> Result<(), ConfigError>,
+    ) -> Result<(), ConfigError> {
+        let checked = check(self, next);
+        let mut references = next.quotable_references().chain(self.quotable_references());
+        match references.next() {
+            Some((name, _))
+                if checked.is_err()
+                    && checked != check(&self.without_quotable_references(), &next.without_quotable_references()) =>
+            {
+                Err(ConfigError::Invalid(format!(
+                    "Invalid dynamic configuration. {}",
+                    reason_is_hidden(name)
+                )))
+            }
+            _ => checked,
+        }
     }
 
     /// Drops the values that do not fit the properties file or each other. The others must stay: without a dynamic
@@ -109,8 +207,9 @@ impl LiveConfig {
             let level = if *is_own { &mut next.for_this } else { &mut next.for_all };
             level.insert((*name).into(), (*text).into());
         }
-        match (next.combined(&mut Vec::new()), settings) {
-            (Ok(_), _) | (_, []) => {
+        let fits = self.check_discreetly(&next, |_, next| next.combined(&mut Vec::new()).map(drop));
+        match (fits, settings) {
+            (Ok(()), _) | (_, []) => {
                 *self = next;
                 Vec::new()
             }
@@ -124,23 +223,64 @@ impl LiveConfig {
 
     /// Checks whether these values can replace all dynamic configs, either of this broker or of all brokers.
     pub fn validate(&self, proposed: &Properties, for_this: bool) -> Result<(), ConfigError> {
-        self.names_allowed(proposed, for_this)?;
-        let mut given = self.start.given().clone();
-        if for_this {
-            overlay(&mut given, &self.for_all);
-            overlay(&mut given, proposed);
+        let mut next = self.clone();
+        next.check_each(proposed, for_this)?;
+        let level = if for_this {
+            &mut next.for_this
         } else {
-            overlay(&mut given, proposed);
-            overlay(&mut given, &self.for_this);
-        }
-        let next = self.start.with_given(given)?;
-        reconfigure::check(&self.current, &next, proposed)
+            &mut next.for_all
+        };
+        level.clone_from(proposed);
+        self.check_discreetly(&next, |from, to| {
+            reconfigure::check(&from.current, &to.start.with_given(to.given())?, proposed)
+        })
     }
 
-    /// Returns the stored values without those that `with` would ignore. `for_this` is false for the defaults of all
-    /// brokers.
+    /// Returns the stored values without those that `with` would ignore after a restart. `for_this` is false for the
+    /// defaults of all brokers.
     pub fn usable(&self, stored: &Properties, for_this: bool) -> Properties {
-        self.keep_usable(stored, for_this, &mut Vec::new())
+        let mut restarted = LiveConfig {
+            resolved: Properties::new(),
+            ..self.clone()
+        };
+        restarted.keep_usable(stored, for_this, &mut Vec::new())
+    }
+
+    /// Returns the value that the text of a dynamic config stands for.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the value is invalid by itself, or if one of its references cannot be resolved.
+    pub fn resolve(&self, name: &str, text: &str) -> Result<String, ConfigError> {
+        // A provider from a dynamic config could bypass the `allowed.paths` of the file (CVE-2024-31141).
+        if name.starts_with("config.providers") && self.start.given().get(name).is_none_or(|own| own != text) {
+            let reason = "Config providers can only be declared in the properties file of the node";
+            return Err(ConfigError::value(name, text, reason));
+        }
+        let is_reference = has_reference(text);
+        if is_reference {
+            check_reference(name, text)?;
+        }
+        let value = match &self.resolver {
+            Some(resolver) => resolver.resolve(name, text)?,
+            None => Providers::default().resolve(name, text)?,
+        };
+        match type_error(name, &value) {
+            Some(_) if is_reference => Err(ConfigError::Invalid(format!(
+                "Invalid value {text} for configuration {name}"
+            ))),
+            Some(error) => Err(error),
+            None => Ok(value),
+        }
+    }
+
+    /// Checks one dynamic config by itself, and remembers its value if it contains references.
+    fn admit(&mut self, name: &str, text: &str) -> Result<(), ConfigError> {
+        let value = self.resolve(name, text)?;
+        if has_reference(text) {
+            self.resolved.insert(text.to_owned(), value);
+        }
+        Ok(())
     }
 
     /// Whether the key can only be set in the properties file. Unknown keys are not static, so they may be set at run
@@ -153,7 +293,7 @@ impl LiveConfig {
     }
 
     /// Refuses keys that cannot be set at run time or at this level, and values that are invalid by themselves.
-    fn names_allowed(&self, proposed: &Properties, for_this: bool) -> Result<(), ConfigError> {
+    fn check_each(&mut self, proposed: &Properties, for_this: bool) -> Result<(), ConfigError> {
         let refuse = |text: &str, wrong: &dyn Fn(&str) -> bool| {
             let names: Vec<&str> = proposed.keys().map(String::as_str).filter(|name| wrong(name)).collect();
             if names.is_empty() {
@@ -167,9 +307,7 @@ impl LiveConfig {
             "These security configs can be dynamically updated only per-listener using the listener prefix",
             &|name| PER_LISTENER.contains(&name),
         )?;
-        if let Some(error) = proposed.iter().find_map(|(name, text)| type_error(name, text)) {
-            return Err(error);
-        }
+        proposed.iter().try_for_each(|(name, text)| self.admit(name, text))?;
         if for_this {
             Ok(())
         } else {
@@ -180,26 +318,58 @@ impl LiveConfig {
         }
     }
 
-    /// Makes the same checks as `names_allowed`, but drops the offending values with a warning instead of failing.
-    fn keep_usable(&self, stored: &Properties, for_this: bool, warnings: &mut Vec<String>) -> Properties {
+    /// Makes the same checks as `check_each`, but drops the offending values with a warning instead of failing.
+    fn keep_usable(&mut self, stored: &Properties, for_this: bool, warnings: &mut Vec<String>) -> Properties {
         let mut usable = Properties::new();
         for (name, text) in stored {
             let obstacle = if self.is_static(name) {
-                "cannot change while the broker runs"
+                Some("cannot change while the broker runs")
             } else if PER_LISTENER.contains(&name.as_str()) {
-                "can only be set for one listener"
-            } else if type_error(name, text).is_some() {
-                "has an invalid value"
+                Some("can only be set for one listener")
             } else if !for_this && is_per_broker(name) {
-                "can only be set for one broker"
+                Some("can only be set for one broker")
             } else {
-                usable.insert(name.clone(), text.clone());
-                continue;
+                None
             };
-            warnings.push(format!("Dynamic config {name} {obstacle} and is ignored"));
+            if let Some(obstacle) = obstacle {
+                warnings.push(format!("Dynamic config {name} {obstacle} and is ignored"));
+                continue;
+            }
+            if let Err(error) = self.admit(name, text) {
+                // If a file of secrets is missing for a moment, users must not be locked out.
+                let level = if for_this { &self.for_this } else { &self.for_all };
+                if level.get(name) != Some(text) || !self.resolved.contains_key(text) {
+                    warnings.push(format!(
+                        "Dynamic config {name} has an invalid value and is ignored: {error}"
+                    ));
+                    continue;
+                }
+                warnings.push(format!("Dynamic config {name} keeps its previous value: {error}"));
+            }
+            usable.insert(name.clone(), text.clone());
         }
         usable
     }
+}
+
+/// Checks that a dynamic value of this key may be `text`, which contains a reference.
+pub(super) fn check_reference(name: &str, text: &str) -> Result<(), ConfigError> {
+    if WITHOUT_REFERENCES.contains(&name) {
+        let reason = "A dynamic value of this key cannot refer to a config provider";
+        return Err(ConfigError::value(name, text, reason));
+    }
+    Ok(())
+}
+
+/// Returns true if a config provider supplies this value, and an error message could quote it. No message quotes the
+/// password of a key or a store, so those errors stay visible.
+fn is_quotable_reference(name: &str, text: &str) -> bool {
+    has_reference(text) && !name.ends_with(".password")
+}
+
+/// The sentence that replaces the reason for an error.
+pub fn reason_is_hidden(name: &str) -> String {
+    format!("The reason is hidden, because it could reveal the value of {name}, which comes from a config provider")
 }
 
 /// Keys that can be changed at run time only for a single listener, not for the whole broker.
@@ -242,15 +412,13 @@ pub(super) fn type_error(name: &str, text: &str) -> Option<ConfigError> {
 
 /// A dynamic value also replaces its synonyms. For example, `log.roll.hours` set at run time overrides `log.roll.ms` in
 /// the file.
-fn overlay(given: &mut Properties, values: &Properties) {
-    for (name, text) in values {
-        // This one is only a default for `log.flush.interval.ms`. Without it, no log would be flushed by time.
-        let has_own_use = |synonym: &&&str| **synonym == "log.flush.scheduler.interval.ms";
-        for synonym in synonyms(name).iter().filter(|synonym| !has_own_use(synonym)) {
-            given.remove(*synonym);
-        }
-        given.insert(name.clone(), text.clone());
+fn overlay(given: &mut Properties, name: &str, value: &str) {
+    // This one is only a default for `log.flush.interval.ms`. Without it, no log would be flushed by time.
+    let has_own_use = |synonym: &&&str| **synonym == "log.flush.scheduler.interval.ms";
+    for synonym in synonyms(name).iter().filter(|synonym| !has_own_use(synonym)) {
+        given.remove(*synonym);
     }
+    given.insert(name.to_owned(), value.to_owned());
 }
 
 /// Broker keys with the same meaning. The first one that is set counts.
@@ -277,9 +445,7 @@ fn clamp(given: &mut Properties, start: &Values, warnings: &mut Vec<String>) {
         };
         let held = value.max(limit("min")).min(limit("max"));
         if held != value {
-            warnings.push(format!(
-                "The config '{name}' has value {value}; it is limited to {held}"
-            ));
+            warnings.push(format!("The config '{name}' is out of range; it is limited to {held}"));
             given.insert(name, held.to_string());
         }
     }

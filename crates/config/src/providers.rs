@@ -3,8 +3,8 @@
 //! Kafka's three providers are supported by their class names. Other classes cannot be loaded. The caller does the I/O
 //! through the trait `Provider`.
 
-use crate::Properties;
 use crate::error::ConfigError;
+use crate::{Properties, describe};
 use std::collections::BTreeMap;
 
 /// Java package of Kafka's own providers.
@@ -33,35 +33,125 @@ impl ProviderKind {
 }
 
 /// A configured provider.
-pub trait Provider {
+pub trait Provider: Send + Sync {
     /// Returns `None` to leave the variable as it is.
     fn value(&self, path: &str, key: &str) -> Result<Option<String>, ConfigError>;
 }
 
-/// Replaces all variables that a provider knows. `open` creates a provider from its parameters.
-pub fn expand(
-    given: &Properties,
-    open: impl Fn(ProviderKind, &Properties) -> Result<Box<dyn Provider>, ConfigError>,
-) -> Result<Properties, ConfigError> {
-    let mut providers = BTreeMap::new();
-    let names = given.get("config.providers").map_or("", String::as_str);
-    for name in names.split(',').filter(|name| !name.is_empty()) {
-        let key = format!("config.providers.{name}.class");
-        let Some(class) = given.get(&key) else { continue };
-        let kind = ProviderKind::of_class(class).ok_or_else(|| {
-            let known = "Could not load config provider class: there are File-, Directory- and EnvVarConfigProvider of";
-            ConfigError::value(&key, class, &format!("{known} {}", PACKAGE.trim_end_matches('.')))
-        })?;
-        let opened = open(kind, &parameters(given, name))?;
-        providers.insert(name, opened);
-    }
-    let mut expanded = given.clone();
-    if !providers.is_empty() {
-        for text in expanded.values_mut() {
-            *text = replace(text, &providers)?;
+/// Creates a provider from its parameters.
+pub type OpenProvider = fn(ProviderKind, &Properties) -> Result<Box<dyn Provider>, ConfigError>;
+
+/// The providers that one configuration declares, by alias.
+#[derive(Default)]
+pub struct Providers(BTreeMap<String, Box<dyn Provider>>);
+
+/// Replaces all variables that the providers of this configuration know. As in Kafka, other variables stay as they are.
+pub fn expand(given: &Properties, open: OpenProvider) -> Result<Properties, ConfigError> {
+    let providers = Providers::open(given, open)?;
+    let expanded = given
+        .iter()
+        .map(|(name, text)| Ok((name.clone(), providers.replace(text)?.text)));
+    expanded.collect()
+}
+
+/// Checks that every reference in a password or a JAAS configuration resolves. Otherwise, the text of the reference,
+/// which is no secret, would become the password.
+pub fn check_secrets(given: &Properties, open: OpenProvider) -> Result<(), ConfigError> {
+    let providers = Providers::open(given, open)?;
+    let mut secrets = given.iter().filter(|(name, _)| describe::is_password(name));
+    secrets.try_for_each(|(name, text)| providers.resolve(name, text).map(drop))
+}
+
+/// Returns true if the text contains a reference such as `${file:/etc/secrets.properties:password}`.
+pub fn has_reference(text: &str) -> bool {
+    first_reference(text).is_some()
+}
+
+/// Returns the first reference in the text, without its braces.
+fn first_reference(text: &str) -> Option<&str> {
+    text.split("${").skip(1).find_map(|rest| {
+        let (reference, _) = rest.split_once('}')?;
+        let (alias, _) = reference.split_once(':')?;
+        let is_alias = !alias.is_empty() && alias.chars().all(|c| c.is_alphanumeric() || "._-".contains(c));
+        is_alias.then_some(reference)
+    })
+}
+
+/// A value after its variables were replaced.
+struct Replaced<'a> {
+    text: String,
+    /// The first reference that no provider could resolve.
+    unresolved: Option<&'a str>,
+}
+
+impl Providers {
+    /// Opens the providers in `config.providers`.
+    pub fn open(given: &Properties, open: OpenProvider) -> Result<Providers, ConfigError> {
+        let mut providers = BTreeMap::new();
+        let names = given.get("config.providers").map_or("", String::as_str);
+        for name in names.split(',').filter(|name| !name.is_empty()) {
+            let key = format!("config.providers.{name}.class");
+            let Some(class) = given.get(&key) else { continue };
+            let kind = ProviderKind::of_class(class).ok_or_else(|| {
+                let known =
+                    "Could not load config provider class: there are File-, Directory- and EnvVarConfigProvider of";
+                ConfigError::value(&key, class, &format!("{known} {}", PACKAGE.trim_end_matches('.')))
+            })?;
+            providers.insert(name.to_owned(), open(kind, &parameters(given, name))?);
         }
+        Ok(Providers(providers))
     }
-    Ok(expanded)
+
+    /// Replaces all references in the value of the key `name`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a reference cannot be resolved. The error contains nothing that a provider has read.
+    pub fn resolve(&self, name: &str, text: &str) -> Result<String, ConfigError> {
+        let replaced = self.replace(text)?;
+        let Some(reference) = replaced.unresolved else {
+            return Ok(replaced.text);
+        };
+        let alias = reference.split(':').next().unwrap_or_default();
+        let reason = if self.0.contains_key(alias) {
+            format!("the config provider {alias} has no such value, or is not allowed to read it")
+        } else {
+            format!("the properties file of this node declares no config provider named {alias}")
+        };
+        Err(ConfigError::Invalid(format!(
+            "Could not resolve ${{{reference}}} in {name}: {reason}"
+        )))
+    }
+
+    /// Replaces the variables in one value. The inserted text is not searched for further variables.
+    fn replace<'a>(&self, text: &'a str) -> Result<Replaced<'a>, ConfigError> {
+        let mut replaced = Replaced {
+            text: String::new(),
+            unresolved: None,
+        };
+        let mut rest = text;
+        while let Some(AroundVariable {
+            before,
+            variable,
+            after,
+        }) = next_variable(rest)
+        {
+            let value = match self.0.get(variable.provider) {
+                Some(provider) => provider.value(variable.path, variable.key)?,
+                None => None,
+            };
+            if let Some(value) = value {
+                replaced.text.extend([before, &value]);
+            } else {
+                let kept = &rest[..rest.len() - after.len()];
+                replaced.text.push_str(kept);
+                replaced.unresolved = replaced.unresolved.or_else(|| first_reference(kept));
+            }
+            rest = after;
+        }
+        replaced.text.push_str(rest);
+        Ok(replaced)
+    }
 }
 
 /// The values of `config.providers.<provider>.param.*`, without that prefix.
@@ -71,30 +161,6 @@ fn parameters(given: &Properties, provider: &str) -> Properties {
         .iter()
         .filter_map(|(name, text)| Some((name.strip_prefix(&prefix)?.to_owned(), text.clone())));
     own.collect()
-}
-
-/// Replaces the variables in one value. The inserted text is not searched for further variables.
-fn replace(text: &str, providers: &BTreeMap<&str, Box<dyn Provider>>) -> Result<String, ConfigError> {
-    let mut replaced = String::new();
-    let mut rest = text;
-    while let Some(AroundVariable {
-        before,
-        variable,
-        after,
-    }) = next_variable(rest)
-    {
-        let value = match providers.get(variable.provider) {
-            Some(provider) => provider.value(variable.path, variable.key)?,
-            None => None,
-        };
-        match value {
-            Some(value) => replaced.extend([before, &value]),
-            None => replaced.push_str(&rest[..rest.len() - after.len()]),
-        }
-        rest = after;
-    }
-    replaced.push_str(rest);
-    Ok(replaced)
 }
 
 /// The parts of `${provider:path:key}`. The path is empty in the short form `${provider:key}`.
@@ -186,6 +252,26 @@ mod tests {
             expanded("${a:wrong}"),
             Err(ConfigError::Invalid("it is wrong".to_owned()))
         );
+    }
+
+    #[test]
+    fn a_secret_must_not_contain_a_reference_that_stays_unresolved() {
+        for (name, text, is_valid) in [
+            ("listener.name.a.plain.sasl.jaas.config", "x ${a:k};", true),
+            ("listener.name.a.plain.sasl.jaas.config", "x ${a:k} ${a:none};", false),
+            ("ssl.key.password", "${undeclared:k}", false),
+            ("ssl.key.password", "${é ${a:k}", false),
+            ("ssl.key.password", "p${w}o:r${!:d}", true),
+            ("broker.rack", "${a:none}", true),
+        ] {
+            let given = properties(&[
+                ("config.providers", "a"),
+                ("config.providers.a.class", &format!("{PACKAGE}FileConfigProvider")),
+                (name, text),
+            ]);
+            let checked = check_secrets(&given, |_, _| Ok(Box::new(Echo)));
+            assert_eq!(checked.is_ok(), is_valid, "{name}={text}");
+        }
     }
 
     #[test]

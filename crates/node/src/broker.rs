@@ -76,11 +76,11 @@ use crate::session::users::UserSources;
 use crate::telemetry::ClientMetrics;
 use ottla_client::peers::security::ConnectionSecurity;
 use ottla_config::broker::LOG_LEVEL;
-use ottla_config::{BrokerConfig, LiveConfig};
+use ottla_config::{BrokerConfig, ConfigError, LiveConfig};
 use ottla_decisions::auth::authorizer::Authorizer;
 use ottla_decisions::metadata::Image;
 use ottla_messages::broker_registration_request::BrokerRegistrationRequest;
-use ottla_security::tls;
+use ottla_security::{dynamic_configs, tls};
 use ottla_system as system;
 use ottla_system::{Instant, JoinHandle, SystemClock, Tasks, critical_task};
 use ottla_tls::Security;
@@ -201,7 +201,8 @@ impl RunningNode {
         let (opened, quorum) = start_quorum(config, folders, sockets, &process).await?;
         let (config, folders) = (opened.config, opened.folders);
         let timing = timing(&config);
-        let services = Arc::new(services(&config, authorizer, process, &folders, quorum.handle(), tier));
+        let live = dynamic_configs::live_config(&config)?;
+        let services = Arc::new(services(live, authorizer, process, &folders, quorum.handle(), tier));
         let (of_controller, of_broker): (Vec<_>, Vec<_>) =
             opened.sockets.into_iter().partition(|bound| bound.controller);
         let as_controller = Announcement::new(&config, &of_controller, http, None, startup_lines);
@@ -462,11 +463,13 @@ fn lacks_keys(config: &BrokerConfig) -> Result<bool, NodeError> {
 
 /// Reads all key stores and trust stores once, and returns the first error.
 fn read_stores(config: &BrokerConfig) -> Result<(), NodeError> {
-    let refused = tls::read_stores(config, false)?;
+    let printable = |reason: String| config.printable_reason("ssl.", reason);
+    let refused =
+        tls::read_stores(config, false).map_err(|error| ConfigError::Invalid(printable(error.to_string())))?;
     refused
         .into_iter()
         .next()
-        .map_or(Ok(()), |reason| Err(NodeError::Security(reason.into())))
+        .map_or(Ok(()), |reason| Err(NodeError::Security(printable(reason).into())))
 }
 
 /// The heartbeat interval and the deadline for registering. The time until the deadline runs from this call.
@@ -590,13 +593,14 @@ fn process(options: &NodeOptions) -> Result<Process, NodeError> {
 
 /// Creates the services that request handlers use.
 fn services(
-    config: &BrokerConfig,
+    live: LiveConfig,
     authorizer: Option<Authorizer>,
     process: Process,
     folders: &Folders,
     quorum: QuorumHandle,
     tier: Option<Tier>,
 ) -> Services {
+    let config = &*live.current().clone();
     let clock = process.clock.clone();
     let replica_manager = Arc::new(ReplicaManager::new(config.node_id, folders.dirs.clone(), clock.clone()));
     if let Some(tier) = tier {
@@ -611,7 +615,7 @@ fn services(
         features: Features::new(config.unstable_feature_versions()),
         log: Arc::new(quorum.clone()),
         published: Arc::default(),
-        live: watch::Sender::new(Arc::new(LiveConfig::new(config.clone()))),
+        live: watch::Sender::new(Arc::new(live)),
         unclean_elections: AtomicU64::new(0),
     });
     let controller = ControllerAccess::new(quorum, metadata.clone());

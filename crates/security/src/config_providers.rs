@@ -7,7 +7,11 @@ use ottla_config::providers::{Provider, ProviderKind};
 use ottla_config::{ConfigError, Properties, properties};
 use ottla_text::java_regex;
 use regex::Regex;
-use std::path::{Component, Path, PathBuf};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// Limit for a file of secrets. A dynamic config could otherwise name `/dev/zero`.
+const MAX_FILE_BYTES: usize = 16 << 20;
 
 /// Creates a provider. `parameters` are its own settings, such as `allowed.paths`.
 pub fn open(kind: ProviderKind, parameters: &Properties) -> Result<Box<dyn Provider>, ConfigError> {
@@ -28,47 +32,34 @@ impl Allowed {
             return Ok(Allowed(None));
         };
         let mut allowed = Vec::new();
-        for path in paths.split(',').map(|path| normal(Path::new(path))) {
-            if !path.is_absolute() {
-                return Err(ConfigError::Invalid(format!("Path {} is not absolute", path.display())));
-            } else if !path.exists() {
-                return Err(ConfigError::Invalid(format!("Path {} does not exist", path.display())));
-            } else {
-                allowed.push(path)
+        for path in paths.split(',') {
+            if !Path::new(path).is_absolute() {
+                return Err(ConfigError::Invalid(format!("Path {path} is not absolute")));
             }
+            let real = fs::canonicalize(path).map_err(|_| ConfigError::Invalid(format!("Path {path} does not exist")));
+            allowed.push(real?);
         }
         Ok(Allowed(Some(allowed)))
     }
 
-    /// Returns the path to read, or `None` if it is empty or outside the allowed paths. `..` is resolved first, so that
-    /// it cannot lead out of them.
-    fn path(&self, given: &str) -> Option<PathBuf> {
-        let path = normal(Path::new(given));
-        let within = |allowed: &Vec<PathBuf>| allowed.iter().any(|allowed| path.starts_with(allowed));
-        match &self.0 {
-            _ if given.is_empty() => None,
-            None => Some(PathBuf::from(given)),
-            Some(allowed) if within(allowed) => Some(path),
-            Some(_) => {
-                ottla_system::print_warning(format!("the path {given} is not allowed to be accessed"));
-                None
-            }
+    /// Returns the path to read, or `None` if it is outside the allowed paths. `..` and symbolic links are resolved
+    /// first, so that they cannot lead out of the allowed paths (KAFKA-20700).
+    fn path(&self, given: &Path) -> Option<PathBuf> {
+        let Some(allowed) = &self.0 else {
+            return Some(given.to_owned());
+        };
+        let real = fs::canonicalize(given).ok();
+        let real = real.filter(|real| allowed.iter().any(|allowed| real.starts_with(allowed)));
+        if real.is_none() {
+            let path = given.display();
+            ottla_system::print_warning(format!("the path {path} does not exist, or is not in allowed.paths"));
         }
+        real
     }
 }
 
-/// Removes `.` and `..` from a path without looking at the disk.
-fn normal(path: &Path) -> PathBuf {
-    let mut normal = PathBuf::new();
-    for part in path.components() {
-        match part {
-            Component::CurDir => {}
-            Component::ParentDir if normal.file_name().is_some() => drop(normal.pop()),
-            Component::ParentDir if normal.has_root() => {}
-            part => normal.push(part),
-        }
-    }
-    normal
+fn read_text(path: &Path) -> Option<String> {
+    String::from_utf8(ottla_system::read_limited(path, MAX_FILE_BYTES).ok()?).ok()
 }
 
 /// Kafka's `FileConfigProvider`: reads values from a properties file.
@@ -76,11 +67,15 @@ struct Files(Allowed);
 
 impl Provider for Files {
     fn value(&self, path: &str, key: &str) -> Result<Option<String>, ConfigError> {
-        let Some(file) = self.0.path(path) else {
+        let file = if path.is_empty() {
+            None
+        } else {
+            self.0.path(Path::new(path))
+        };
+        let Some(file) = file else {
             return Ok(None);
         };
-        let text = std::fs::read_to_string(file).ok();
-        let read = text.and_then(|text| properties::parse(&text).ok());
+        let read = read_text(&file).and_then(|text| properties::parse(&text).ok());
         let read = read.ok_or_else(|| ConfigError::Invalid(format!("Could not read properties from file {path}")))?;
         Ok(read.get(key).cloned())
     }
@@ -93,13 +88,13 @@ impl Provider for Directories {
     fn value(&self, path: &str, key: &str) -> Result<Option<String>, ConfigError> {
         // The key must be a plain file name. With `/` or `..` it could reach files outside the directory.
         let is_name = Path::new(key).file_name().is_some_and(|name| name == key);
-        let file = self.0.path(path).map(|directory| directory.join(key));
-        match file.filter(|file| is_name && file.is_file()) {
-            Some(file) => std::fs::read_to_string(&file).map(Some).map_err(|_| {
-                ConfigError::Invalid(format!("Could not read file {} for property {key}", file.display()))
-            }),
-            None => Ok(None),
+        let file = Path::new(path).join(key);
+        if path.is_empty() || !is_name || !file.is_file() {
+            return Ok(None);
         }
+        let unreadable = || ConfigError::Invalid(format!("Could not read file {} for property {key}", file.display()));
+        let allowed = self.0.path(&file);
+        allowed.map(|file| read_text(&file).ok_or_else(unreadable)).transpose()
     }
 }
 

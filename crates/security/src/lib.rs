@@ -2,7 +2,8 @@
 //!
 //! - `tls` reads the settings `ssl.*`, and has the key stores of a node's listeners.
 //! - `jaas` parses a login, and `jaas_file` finds the logins in Java's JAAS file.
-//! - `config_providers` reads the files and environment variables that values like `${file:…}` refer to.
+//! - `config_providers` reads the files and environment variables that values like `${file:…}` refer to, and
+//!   `dynamic_configs` limits what a config that is set at run time may use.
 //! - `oauth` gets and checks the tokens of identity providers.
 //! - `kerberos` uses the library of the system, in builds with the feature `gssapi`.
 //!
@@ -11,6 +12,7 @@
 #![warn(clippy::unwrap_used)]
 
 pub mod config_providers;
+pub mod dynamic_configs;
 mod error;
 pub mod jaas;
 pub mod jaas_file;

@@ -4,7 +4,6 @@ use crate::settings::KEY_LOCATION;
 use crate::settings::{Store, TlsSettings};
 use crate::{TlsError, encrypted, jks, pem, pkcs12};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use std::fs;
 
 /// Content of a key store.
 #[derive(Default)]
@@ -195,7 +194,13 @@ pub fn trusted_by_system() -> Vec<CertificateDer<'static>> {
 }
 
 fn text(location: &str) -> Result<String, TlsError> {
-    fs::read_to_string(location).map_err(|error| TlsError(error.to_string()))
+    String::from_utf8(bytes(location)?).map_err(|error| TlsError(error.to_string()))
+}
+
+fn bytes(location: &str) -> Result<Vec<u8>, TlsError> {
+    /// The largest bundles of certificate authorities have less than 1 MiB.
+    const MAX_STORE_BYTES: usize = 16 << 20;
+    ottla_system::read_limited(location, MAX_STORE_BYTES).map_err(|error| TlsError(error.to_string()))
 }
 
 /// Reads a JKS or PKCS12 file. Like Java, it accepts both formats under either name.
@@ -203,7 +208,7 @@ fn read(kind: &str, location: &str, password: Option<&str>, key_password: &str) 
     if !["JKS", "PKCS12"].contains(&kind) {
         return Err(format!("its type {kind} is not supported, only PEM, PKCS12 and JKS are").into());
     }
-    let file = fs::read(location).map_err(|error| error.to_string())?;
+    let file = bytes(location)?;
     if file.starts_with(&jks::MAGIC) {
         jks::read(&file, password, key_password)
     } else {
@@ -253,6 +258,7 @@ mod tests {
     use crate::mapping::Rules;
     use crate::secured::Secured;
     use crate::settings::ClientAuth;
+    use std::fs;
 
     const PASSWORD: &str = "store-secret";
 

@@ -1,7 +1,7 @@
 //! Reads and checks the configuration file of a node, for a start and for `kafka-storage`.
 
 use ottla_config::broker::LOG_FORMAT;
-use ottla_config::providers::expand;
+use ottla_config::providers::{check_secrets, expand};
 use ottla_config::{BrokerConfig, ConfigError, Properties, properties};
 use ottla_security::config_providers;
 use ottla_system as system;
@@ -10,7 +10,10 @@ use std::path::Path;
 /// Resolves the references to config providers, checks the whole configuration and prints its warnings.
 pub fn checked(given: &Properties) -> Result<BrokerConfig, ConfigError> {
     choose_log_format(given);
-    valid(given).map_err(|error| ConfigError::Invalid(format!("invalid configuration: {error}")))
+    // `valid` leaves this out, because formatting storage works without the secrets.
+    check_secrets(given, config_providers::open)
+        .and_then(|()| valid(given))
+        .map_err(|error| ConfigError::Invalid(format!("invalid configuration: {error}")))
 }
 
 /// This comes before the checks, so that their messages have the format, too.

@@ -59,7 +59,7 @@ keys! { GENERAL:
         "Class that decides about quotas.",
         Refused(NO_JAVA, &[]);
     "config.providers" List = "", Names, Low, ClusterWide,
-        "Aliases of providers for values written as ${alias:path:key}.";
+        "Aliases of providers for values written as ${alias:path:key}. Only the providers in the properties file are used.";
     "metric.reporters" List = "org.apache.kafka.common.metrics.JmxReporter", Names, Low, ClusterWide,
         "Classes that report metrics.",
         NoMeaning(NO_REPORTERS);

@@ -89,8 +89,9 @@ fn route(cx: &Context, metadata: &Metadata, resource: &AlterConfigsResource) -> 
                 .filter_map(|change| Some((change.name.clone(), change.value.clone()?)));
             let values: Properties = values.collect();
             let name = &resource.resource_name;
-            check_broker_changes(cx, &changes, || {
-                alter::check_broker_replacement(&metadata.live(), name, &values)
+            let live = metadata.live();
+            check_broker_changes(cx, &live, &changes, || {
+                alter::check_broker_replacement(&live, name, &values)
             })
         }
         // Log levels can only be changed with IncrementalAlterConfigs.

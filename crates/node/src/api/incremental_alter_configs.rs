@@ -143,8 +143,9 @@ fn route(
         }
         Some(ResourceKind::Broker) => {
             let stored = metadata.stored_configs(ResourceKind::Broker, name);
-            check_broker_changes(cx, &changes, || {
-                alter::check_broker(&metadata.live(), name, &stored, &changes)
+            let live = metadata.live();
+            check_broker_changes(cx, &live, &changes, || {
+                alter::check_broker(&live, name, &stored, &changes)
             })
         }
         Some(_) => Verdict::Forward,

@@ -6,8 +6,10 @@
 
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_config::ConfigError;
 use ottla_config::alter::Change;
+use ottla_config::live::reason_is_hidden;
+use ottla_config::providers::has_reference;
+use ottla_config::{ConfigError, LiveConfig};
 use ottla_decisions::auth::resource;
 use ottla_decisions::auth::resource::Resource;
 use ottla_security::jaas;
@@ -27,13 +29,14 @@ pub enum Verdict {
 /// Checks new values for this broker. The check may read files, so it runs only for clients that may change the broker.
 pub fn check_broker_changes(
     cx: &Context,
+    live: &LiveConfig,
     changes: &[Change],
     check: impl FnOnce() -> Result<(), ConfigError>,
 ) -> Verdict {
     if !cx.allows(resource::Operation::AlterConfigs, Resource::Cluster) {
         return Verdict::Denied;
     }
-    match check().and_then(|()| check_logins(changes)) {
+    match check().and_then(|()| check_logins(live, changes)) {
         Ok(()) => Verdict::Forward,
         Err(error) => Verdict::Settled(Err(error)),
     }
@@ -41,14 +44,18 @@ pub fn check_broker_changes(
 
 /// A login that cannot be parsed would lock out all users of the listener, including the administrator who wants to
 /// correct it.
-fn check_logins(changes: &[Change]) -> Result<(), ConfigError> {
+fn check_logins(live: &LiveConfig, changes: &[Change]) -> Result<(), ConfigError> {
     let logins = changes
         .iter()
         .filter(|change| change.name.ends_with("sasl.jaas.config"));
-    // Values that refer to a configuration provider are read when they are used.
-    let given = logins.filter_map(|change| Some((&change.name, change.value.as_ref()?)));
-    for (name, text) in given.filter(|(_, text)| !text.contains("${")) {
-        jaas::parse(text).map_err(|reason| ConfigError::BadRequest(format!("{name}: {reason}")))?;
+    for (name, text) in logins.filter_map(|change| Some((&change.name, change.value.as_ref()?))) {
+        jaas::parse(&live.resolve(name, text)?).map_err(|reason| {
+            ConfigError::BadRequest(if has_reference(text) {
+                format!("{name} is not a valid JAAS configuration. {}", reason_is_hidden(name))
+            } else {
+                format!("{name}: {reason}")
+            })
+        })?;
     }
     Ok(())
 }

@@ -40,7 +40,8 @@ fn reload(services: &Services) -> Vec<String> {
     if !tls::stores(&config).has_changed_pem_file() {
         return Vec::new();
     }
-    tls::read_stores(&config, true).unwrap_or_else(|error| vec![error.to_string()])
+    let refused = tls::read_stores(&config, true).unwrap_or_else(|error| vec![error.to_string()]);
+    Vec::from_iter(refused.iter().map(|reason| config.printable_reason("ssl.", reason)))
 }
 
 /// Returns when it has read changed files. A node may wait for the others just because its certificate is wrong.

@@ -91,6 +91,7 @@ impl Changed {
             .unwrap_or_else(|error| vec![error.to_string()]);
         refused
             .iter()
+            .map(|reason| live.current().printable_reason("ssl.", reason))
             .for_each(|reason| warn!("{reason}; the previous settings stay in use"));
         self.cordon(live.current());
         self.services.request_log.configure(live.current());

@@ -93,7 +93,8 @@ pub fn with_port(endpoint: &Endpoint, ports: &Ports) -> Endpoint {
 /// Opens the socket of one listener, after checking its SASL configuration. It does not listen yet.
 pub fn open(endpoint: &Endpoint, controller: bool, config: &BrokerConfig) -> Result<Bound, NodeError> {
     if endpoint.protocol.uses_sasl() {
-        users::check(config, &endpoint.listener).map_err(NodeError::Security)?;
+        users::check(config, &endpoint.listener)
+            .map_err(|reason| NodeError::Security(config.printable_reason("sasl.", reason).into()))?;
     }
     Ok(Bound {
         socket: Socket::Refusing(reserve("listeners", endpoint, options(config))?),

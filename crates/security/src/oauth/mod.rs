@@ -14,20 +14,13 @@ pub mod token_cache;
 mod unsigned;
 
 use crate::SecurityError;
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
 
 /// Maximum size of keys and tokens from files or responses.
-const MAX_BYTES: u64 = 1 << 20;
+const MAX_BYTES: usize = 1 << 20;
 
 /// Reads a text file of at most `MAX_BYTES` bytes. The caller adds the path to the error.
 fn text_in(path: &Path) -> Result<String, SecurityError> {
-    let mut text = String::new();
-    let read = File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_string(&mut text));
-    match read {
-        Ok(length) if length as u64 > MAX_BYTES => Err("it is too large".into()),
-        Ok(_) => Ok(text),
-        Err(error) => Err(error.to_string().into()),
-    }
+    let bytes = ottla_system::read_limited(path, MAX_BYTES).map_err(|error| error.to_string())?;
+    Ok(String::from_utf8(bytes).map_err(|error| error.to_string())?)
 }
