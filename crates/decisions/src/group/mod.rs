@@ -67,7 +67,7 @@ use std::sync::Arc;
 pub use consumer::fault;
 pub use groups::{Groups, Timer};
 pub use membership::Refusal;
-pub use offsets::{CommittedOffset, OffsetReset};
+pub use offsets::OffsetReset;
 pub use offsets::{answer_to_commit, answer_to_transactional_commit};
 pub use rebalances::{Cause, MemberSummary, Reason, Rebalance, RebalanceReport};
 pub use share::{PartitionSet, PartitionsChange, ShareHeartbeat, SharePartitions};

@@ -9,7 +9,7 @@ use crate::coordinator::transactional::Within;
 use crate::events;
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::transactions::MarkerRequest;
-use ottla_decisions::group::{Command, CommittedOffset, DeletedTopics, Event, GroupKind, Groups, Reply, Timer};
+use ottla_decisions::group::{Command, DeletedTopics, Event, GroupKind, Groups, Reply, Timer};
 use ottla_decisions::metadata::{Changes, Image, offsets_compression};
 use ottla_types::clock::milliseconds;
 use ottla_types::topics::CONSUMER_OFFSETS;
@@ -62,15 +62,9 @@ impl GroupCoordinators {
         self.topic.partition_of(image, group)
     }
 
-    /// At most `max` offsets of the groups on this broker. The latest may not be replicated yet.
-    pub fn offsets(&self, image: &Image, max: usize) -> Vec<CommittedOffset> {
-        let mut offsets = Vec::new();
-        self.topic.coordinators.inspect_all(|index, groups| {
-            // After the topic has got more partitions, a group may have old offsets in another one.
-            let is_own = |offset: &CommittedOffset| self.partition_of(image, &offset.group) == Some(index);
-            offsets.extend(groups.committed_offsets(image).filter(is_own).take(max - offsets.len()));
-        });
-        offsets
+    /// Like `inspect`, but also passes the partition of `__consumer_offsets` that the coordinator serves.
+    pub fn inspect_partitions(&self, visit: impl FnMut(PartitionId, &Groups)) {
+        self.topic.coordinators.inspect_all(visit);
     }
 
     /// Shows the groups of each coordinator that is loaded to `visit`, under the coordinator's lock.

@@ -1,6 +1,25 @@
 //! Prometheus's text format: families of samples, each with its type and a description.
+//!
+//! Clients choose the names of groups and topics, and these names are repeated in many series. So each family has a size
+//! limit, and so has the whole response.
 
+use ottla_system::memory_budget;
 use std::fmt::{Display, Write};
+
+/// A group with a longer id has no series of its own. Ids can have 32 KiB.
+pub const MAX_GROUP_ID_BYTES: usize = 1_000;
+/// A family may have this size even if the response is full, so that large families do not hide the small ones.
+const MIN_FAMILY_BYTES: usize = 64 << 10;
+
+/// Returns the memory for all responses that wait to be read: 512 MiB, or an eighth of the memory limit.
+pub fn response_memory() -> usize {
+    memory_budget(512 << 20)
+}
+
+/// Returns the size limit for the samples of one family.
+pub fn max_family_bytes() -> usize {
+    response_memory() / 16
+}
 
 /// The type of a metric.
 #[derive(Clone, Copy)]
@@ -16,7 +35,9 @@ pub struct Exposition {
     text: String,
     /// How many series with the label `partition` one family may have.
     pub max_partition_series: usize,
-    /// The number of families that have more.
+    max_family_bytes: usize,
+    max_bytes: usize,
+    /// The number of families that lack series because of a limit.
     pub truncated: usize,
 }
 
@@ -24,7 +45,10 @@ pub struct Exposition {
 pub struct Family<'a> {
     exposition: &'a mut Exposition,
     name: &'a str,
+    /// Where the samples begin in the text.
+    start: usize,
     partition_series: usize,
+    is_truncated: bool,
 }
 
 impl Exposition {
@@ -32,6 +56,8 @@ impl Exposition {
         Exposition {
             text: String::new(),
             max_partition_series,
+            max_family_bytes: max_family_bytes(),
+            max_bytes: response_memory() / 2,
             truncated: 0,
         }
     }
@@ -46,9 +72,11 @@ impl Exposition {
         // Writing to a string cannot fail.
         let _ = writeln!(self.text, "# HELP {name} {about}\n# TYPE {name} {kind}");
         Family {
+            start: self.text.len(),
             exposition: self,
             name,
             partition_series: 0,
+            is_truncated: false,
         }
     }
 
@@ -67,12 +95,12 @@ impl Family<'_> {
     pub fn is(&mut self, labels: &[(&str, &dyn Display)], value: impl Display) {
         // Those of `ottla_replica_*` are few, and report damage.
         if labels.iter().any(|(label, _)| *label == "partition") && !self.name.starts_with("ottla_replica_") {
-            let max = self.exposition.max_partition_series;
-            self.exposition.truncated += usize::from(self.partition_series == max);
             self.partition_series += 1;
-            if self.partition_series > max {
-                return;
-            }
+        }
+        if self.is_full() {
+            self.exposition.truncated += usize::from(!self.is_truncated);
+            self.is_truncated = true;
+            return;
         }
         let text = &mut self.exposition.text;
         text.push_str(self.name);
@@ -89,11 +117,36 @@ impl Family<'_> {
         let end = if labels.is_empty() { "" } else { "}" };
         let _ = writeln!(text, "{end} {value}");
     }
+
+    fn is_full(&self) -> bool {
+        let exposition = &self.exposition;
+        let bytes = exposition.text.len() - self.start;
+        self.partition_series > exposition.max_partition_series
+            || bytes > exposition.max_family_bytes
+            || (bytes > MIN_FAMILY_BYTES && exposition.text.len() > exposition.max_bytes)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn large_families_are_cut_off_and_leave_room_for_small_ones() {
+        let mut exposition = Exposition {
+            max_family_bytes: 200_000,
+            max_bytes: 300_000,
+            ..Exposition::new(usize::MAX)
+        };
+        for name in ["first", "second", "third"] {
+            let mut family = exposition.family(name, Kind::Gauge, "Large.");
+            (0..1_000).for_each(|_| family.is(&[("group", &"g".repeat(1_000))], 1));
+        }
+        exposition.single("small", Kind::Gauge, "Small.", 1);
+        assert_eq!(exposition.truncated, 3);
+        let text = exposition.into_text();
+        assert!(text.len() < 380_000 && text.ends_with("\nsmall 1\n"), "{}", text.len());
+    }
 
     #[test]
     fn metrics_are_written_in_the_prometheus_text_format() {

@@ -2,8 +2,8 @@
 
 use crate::coordinator::groups::GroupCoordinators;
 use crate::monitoring::MonitoredNode;
-use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::{Counter, Gauge};
+use crate::monitoring::exposition::{Exposition, MAX_GROUP_ID_BYTES};
 use ottla_decisions::group::GroupKind;
 use std::collections::BTreeMap;
 
@@ -22,8 +22,6 @@ const STATES: [(GroupKind, &[&str]); 3] = [
 
 /// A metric has series for at most this many groups.
 const MAX_GROUPS: usize = 10_000;
-/// A group with a longer id has no series of its own. Ids can have 32 KiB.
-const MAX_ID_BYTES: usize = 1_000;
 
 pub fn write(node: &MonitoredNode, exposition: &mut Exposition) {
     let coordinators = &node.services.coordinators.groups;
@@ -113,7 +111,7 @@ struct ByGroup {
 impl ByGroup {
     /// After `__consumer_offsets` has got more partitions, two coordinators may know the same group.
     fn add(&mut self, id: &str, value: u64) {
-        if self.values.len() < MAX_GROUPS && id.len() <= MAX_ID_BYTES {
+        if self.values.len() < MAX_GROUPS && id.len() <= MAX_GROUP_ID_BYTES {
             *self.values.entry(id.to_owned()).or_default() += value;
         } else {
             self.is_truncated = true;

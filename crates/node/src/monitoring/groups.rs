@@ -2,8 +2,8 @@
 //!
 //! Once a group has an offset in a topic, all partitions of that topic have series. Those without an offset have -1.
 
-use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::Gauge;
+use crate::monitoring::exposition::{Exposition, MAX_GROUP_ID_BYTES, max_family_bytes};
 use crate::monitoring::{MonitoredNode, high_watermarks};
 use compact_str::CompactString;
 use ottla_decisions::metadata::Image;
@@ -15,23 +15,29 @@ use std::sync::Arc;
 /// Both the offset and the lag of a partition in which the group has committed nothing.
 const NO_OFFSET: Offset = -1;
 
+/// How far the groups of this broker have come.
+#[derive(Default)]
+pub struct Positions {
+    all: Vec<Position>,
+    /// Whether a group is left out because its id is too long, or because the ids together are.
+    is_truncated: bool,
+}
+
 /// How far one group has come in one topic.
-pub struct Position {
+struct Position {
     group: CompactString,
     topic: CompactString,
     /// For each partition of the topic, in order.
     offsets: Vec<Offset>,
     /// Likewise. `None` if the partition's leader has not told its high watermark.
     lags: Vec<Option<Offset>>,
-    /// False if `ottla.metrics.max.partition.series` may have cut off some of the offsets.
-    is_whole: bool,
 }
 
 /// The groups of a coordinator that is loading are left out.
-pub async fn positions(node: &Arc<MonitoredNode>) -> Vec<Position> {
+pub async fn positions(node: &Arc<MonitoredNode>) -> Positions {
     let (config, image) = (node.services.metadata.config(), node.services.metadata.image());
     if !config.roles.broker || !config.has_exporter_metrics {
-        return Vec::new();
+        return Positions::default();
     }
     // The offsets are read first, or a commit in between would make the lag negative.
     let reading = {
@@ -39,13 +45,13 @@ pub async fn positions(node: &Arc<MonitoredNode>) -> Vec<Position> {
         spawn_blocking(move || committed(&node, &image, config.max_partition_series))
     };
     let mut positions = reading.await.unwrap_or_default();
-    let partitions = positions.iter().flat_map(|position| {
+    let partitions = positions.all.iter().flat_map(|position| {
         let committed = (0..).zip(&position.offsets).filter(|(_, offset)| **offset != NO_OFFSET);
         committed.map(|(index, _)| (position.topic.clone(), index))
     });
     let partitions = partitions.collect();
     let ends = high_watermarks::of(node, &image, partitions).await;
-    for position in &mut positions {
+    for position in &mut positions.all {
         let lag = |(index, offset): (_, &Offset)| match *offset {
             NO_OFFSET => Some(NO_OFFSET),
             offset => Some(ends.get(&(position.topic.clone(), index))? - offset),
@@ -55,35 +61,51 @@ pub async fn positions(node: &Arc<MonitoredNode>) -> Vec<Position> {
     positions
 }
 
-/// The positions without their lags. They end once they have more than `max` partitions, which shows the truncation.
-fn committed(node: &MonitoredNode, image: &Image, max: usize) -> Vec<Position> {
-    let all = node.services.coordinators.groups.offsets(image, max.saturating_add(1));
-    let mut positions = Vec::new();
-    let (mut series, mut read) = (0, 0);
-    for committed in all.chunk_by(|a, b| a.group == b.group && a.topic == b.topic) {
-        read += committed.len();
-        let Some(topic) = image.topic(&committed[0].topic).filter(|_| series <= max) else {
-            continue;
-        };
-        let mut offsets = vec![NO_OFFSET; topic.partitions().len()];
-        for one in committed {
-            if let Some(offset) = offsets.get_mut(one.partition as usize) {
-                *offset = one.offset;
+/// Returns the positions without their lags. They end once they have more than `max_series` partitions, which shows the
+/// truncation.
+fn committed(node: &MonitoredNode, image: &Image, max_series: usize) -> Positions {
+    let coordinators = &node.services.coordinators.groups;
+    let mut positions = Positions::default();
+    let (mut series, mut name_bytes) = (0, 0);
+    coordinators.inspect_partitions(|index, groups| {
+        for (group, topic, committed) in groups.committed_offsets(image) {
+            if series > max_series {
+                break;
             }
+            if group.len() > MAX_GROUP_ID_BYTES || name_bytes > max_family_bytes() {
+                positions.is_truncated = true;
+                continue;
+            }
+            // After `__consumer_offsets` has got more partitions, a group may have old offsets in another one.
+            let is_own = coordinators.partition_of(image, group) == Some(index);
+            let mut committed = committed.peekable();
+            let Some(topic) = image.topic(topic).filter(|_| is_own && committed.peek().is_some()) else {
+                continue;
+            };
+            let mut offsets = vec![NO_OFFSET; topic.partitions().len()];
+            for (partition, offset) in committed {
+                if let Some(slot) = offsets.get_mut(partition as usize) {
+                    *slot = offset;
+                }
+            }
+            series += offsets.len();
+            name_bytes += group.len() + topic.name.len();
+            positions.all.push(Position {
+                group: group.into(),
+                topic: topic.name.clone(),
+                offsets,
+                lags: Vec::new(),
+            });
         }
-        series += offsets.len();
-        positions.push(Position {
-            group: committed[0].group.clone(),
-            topic: topic.name.clone(),
-            offsets,
-            lags: Vec::new(),
-            is_whole: read <= max,
-        });
-    }
+    });
+    // If a metric reaches its size limit, the groups with the longest ids are the ones that lose their series.
+    positions.all.sort_by_key(|position| position.group.len());
     positions
 }
 
-pub fn write(positions: &[Position], exposition: &mut Exposition) {
+pub fn write(positions: &Positions, exposition: &mut Exposition) {
+    exposition.truncated += usize::from(positions.is_truncated);
+    let positions = &positions.all;
     let about = "The committed offset of a group; -1 without one.";
     let mut family = exposition.family("kafka_consumergroup_current_offset", Gauge, about);
     for position in positions {
@@ -100,10 +122,9 @@ pub fn write(positions: &[Position], exposition: &mut Exposition) {
             lag.inspect(|lag| family.is(&[group, topic, ("partition", &index)], lag));
         }
     }
-    let whole = || positions.iter().filter(|position| position.is_whole);
     let about = "The sum of a group's offsets in a topic.";
     let mut family = exposition.family("kafka_consumergroup_current_offset_sum", Gauge, about);
-    for position in whole() {
+    for position in positions {
         family.is(
             &position.labels(),
             position.offsets.iter().copied().map(i128::from).sum::<i128>(),
@@ -111,16 +132,16 @@ pub fn write(positions: &[Position], exposition: &mut Exposition) {
     }
     let about = "The lag of a group in a topic, if that of all partitions is known.";
     let mut family = exposition.family("kafka_consumergroup_lag_sum", Gauge, about);
-    for position in whole() {
+    for position in positions {
         position.total_lag().inspect(|lag| family.is(&position.labels(), lag));
     }
 }
 
 /// Without this, a sum over the partitions that have a lag would look like good news.
-pub fn write_unknown(positions: &[Position], exposition: &mut Exposition) {
+pub fn write_unknown(positions: &Positions, exposition: &mut Exposition) {
     let about = "Partitions that have no kafka_consumergroup_lag, because their leader has not answered.";
     let mut family = exposition.family("ottla_consumergroup_lag_unknown_partitions", Gauge, about);
-    for position in positions {
+    for position in &positions.all {
         let unknown = position.lags.iter().filter(|lag| lag.is_none()).count();
         if unknown > 0 {
             family.is(&position.labels(), unknown);

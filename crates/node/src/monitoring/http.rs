@@ -1,6 +1,7 @@
 //! Monitoring on top of `ottla_http::server`: the checks that protect it from foreign web pages, and the limits
 //! that keep expensive requests from delaying a health probe.
 
+use crate::monitoring::exposition::response_memory;
 use ottla_client::hosting::page::LOGIN;
 use ottla_http::server::{self, ForeignHost, Handler, Options, Request, Response, ResponseFuture, Server};
 use ottla_system::TcpListener;
@@ -51,11 +52,12 @@ pub trait Site: Send + Sync + 'static {
 
 /// Serves until `stop` changes.
 pub async fn serve(socket: Arc<TcpListener>, tls: ListenerAccess, site: impl Site, mut stop: watch::Receiver<bool>) {
-    let options = Options {
+    let mut options = Options {
         headers: RESPONSE_HEADERS,
         tls: Box::new(move || tls.security()),
         ..Options::new(MAX_HEAD_BYTES, MAX_BODY_BYTES)
     };
+    options.limits.body_memory = response_memory();
     let handler = GuardedSite {
         site,
         scrapes: Semaphore::new(MAX_SCRAPES),

@@ -206,7 +206,7 @@ async fn metrics(node: Arc<MonitoredNode>) -> Response {
         requests::write_errors(&node.services.request_log, &mut exposition);
         clients::write(&process.client_metrics, process.clock.uptime(), &mut exposition);
         process::write(node.idle_share(), node.started, &mut exposition);
-        let about = "Metrics that have more series than ottla.metrics.max.partition.series allows.";
+        let about = "Metrics that lack series because of ottla.metrics.max.partition.series or a size limit.";
         exposition.single(
             "ottla_metrics_truncated",
             exposition::Kind::Gauge,

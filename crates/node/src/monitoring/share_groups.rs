@@ -1,41 +1,58 @@
 //! The lag of the share groups that this broker coordinates, as `kafka-share-groups` shows it.
 
 use crate::api;
-use crate::monitoring::exposition::{Exposition, Kind::Gauge};
+use crate::monitoring::exposition::{Exposition, Kind::Gauge, MAX_GROUP_ID_BYTES};
 use crate::services::Services;
 use crate::session::peer::Peer;
+use compact_str::CompactString;
 use ottla_client::client::requests;
+use ottla_decisions::group::GroupKind;
 use ottla_messages::Request;
 use ottla_messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup as DescribedGroup;
-use ottla_messages::list_groups_request::ListGroupsRequest;
+use ottla_system::may_take_long;
 use ottla_types::topics::SHARE_GROUP_STATE;
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 use tokio::time::timeout;
 
 /// The states and the ends of the logs may be on other brokers, which must not hold up the other metrics.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// A scrape describes at most this many groups.
+const MAX_GROUPS: usize = 10_000;
 
+/// Ends once the groups have more partitions than a metric may have series, which shows the truncation.
 pub async fn describe(services: &Services) -> Vec<DescribedGroup> {
     let mut described = Vec::new();
     let describing = async {
-        services
-            .metadata
-            .image()
-            .topic(SHARE_GROUP_STATE)
-            .filter(|_| services.metadata.config().roles.broker)?;
-        let list = ListGroupsRequest {
-            types_filter: vec!["share".into()],
-            ..Default::default()
-        };
-        for group in ask(services, list).await?.groups {
-            let request = requests::share_group_offsets([group.group_id]);
-            described.extend(ask(services, request).await?.groups);
+        let config = services.metadata.config();
+        let image = services.metadata.image();
+        image.topic(SHARE_GROUP_STATE).filter(|_| config.roles.broker)?;
+        let mut series = 0;
+        for id in may_take_long(|| group_ids(services)) {
+            let groups = ask(services, requests::share_group_offsets([id])).await?.groups;
+            let topics = groups.iter().flat_map(|group| &group.topics);
+            series += topics.map(|topic| topic.partitions.len()).sum::<usize>();
+            described.extend(groups);
+            if series > config.max_partition_series {
+                break;
+            }
         }
         Some(())
     };
     let _ = timeout(TIMEOUT, describing).await;
     described
+}
+
+fn group_ids(services: &Services) -> BTreeSet<CompactString> {
+    let mut ids = BTreeSet::new();
+    services.coordinators.groups.inspect(|groups| {
+        let shown = groups
+            .summaries()
+            .filter(|(id, _, group)| group.kind == GroupKind::Share && id.len() <= MAX_GROUP_ID_BYTES);
+        ids.extend(shown.take(MAX_GROUPS - ids.len()).map(|(id, _, _)| id.into()));
+    });
+    ids
 }
 
 /// Lets this broker answer a request, without authorization.

@@ -4,36 +4,27 @@ use crate::group::groups::Group;
 use crate::group::offsets::{ByTopic, Committed, Offsets};
 use crate::group::{Groups, Stability};
 use crate::metadata::Image;
-use compact_str::CompactString;
 use ottla_messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use ottla_messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
 };
 use ottla_types::{ErrorCode, PartitionId, Uuid};
 
-/// How far a group has come in a partition.
-pub struct CommittedOffset {
-    pub group: CompactString,
-    pub topic: CompactString,
-    pub partition: PartitionId,
-    pub offset: i64,
-}
-
 impl Groups {
-    /// The offsets of all groups, without those of open transactions.
-    pub fn committed_offsets<'a>(&'a self, image: &'a Image) -> impl Iterator<Item = CommittedOffset> + 'a {
+    /// Returns each pair of a group id and a topic name, with the offsets that the group has committed in the partitions
+    /// of that topic. Offsets of open transactions are left out.
+    pub fn committed_offsets<'a>(
+        &'a self,
+        image: &'a Image,
+    ) -> impl Iterator<Item = (&'a str, &'a str, impl Iterator<Item = (PartitionId, i64)> + 'a)> + 'a {
         self.offsets.by_group.iter().flat_map(move |(group, topics)| {
-            topics.iter().flat_map(move |(topic, partitions)| {
+            topics.iter().map(move |(topic, partitions)| {
                 let id = image.topic_id(topic);
                 let current = partitions
                     .iter()
                     .filter(move |(_, committed)| is_of(committed, id) && committed.offset >= 0);
-                current.map(|(partition, committed)| CommittedOffset {
-                    group: group.clone(),
-                    topic: topic.clone(),
-                    partition: *partition,
-                    offset: committed.offset,
-                })
+                let offsets = current.map(|(partition, committed)| (*partition, committed.offset));
+                (group.as_str(), topic.as_str(), offsets)
             })
         })
     }

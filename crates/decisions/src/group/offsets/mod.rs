@@ -20,7 +20,6 @@ use crate::group::offsets::pending::Pending;
 pub use crate::group::offsets::transactional::answer_to_transactional_commit;
 use crate::group::records::Record;
 use compact_str::CompactString;
-pub use fetch::CommittedOffset;
 use ottla_messages::offset_commit_key::OffsetCommitKey;
 use ottla_messages::offset_commit_value::OffsetCommitValue;
 use ottla_types::{PartitionId, ProducerId, Uuid};
