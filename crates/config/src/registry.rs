@@ -9,6 +9,10 @@ pub const LISTENERS: &str = "ottla.schema.registry.listeners";
 pub const AUTHENTICATION: &str = "ottla.schema.registry.authentication";
 /// Name of the Kafka listener whose users and certificates the registry shares.
 pub const CLIENT_LISTENER: &str = "ottla.schema.registry.client.listener.name";
+/// The limit for all schemas, in bytes.
+pub const MAX_BYTES: &str = "ottla.schema.registry.max.bytes";
+/// The limit for the versions of one subject, in bytes.
+pub const MAX_SUBJECT_BYTES: &str = "ottla.schema.registry.subject.max.bytes";
 /// The registry's name in `listener.name.NAME.ssl.*`.
 pub const LISTENER_NAME: &str = "SCHEMA_REGISTRY";
 /// The client id in the registry's Kafka requests.

@@ -15,7 +15,7 @@ use ottla_system::Instant;
 use ottla_types::Backoff;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{sleep, sleep_until, timeout_at};
 
 const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
@@ -24,6 +24,8 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// Longest time for which a node leaves the next write to other nodes.
 const MAX_WRITE_PAUSE: Duration = Duration::from_millis(50);
 const MAX_RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// The size of the schemas that waiting requests may keep parsed. Others parse theirs again when it is their turn.
+const MAX_MEMO_TEXT_BYTES: usize = 2 << 20;
 /// Clients do not retry after these errors, so they must not come from a state that is out of date.
 const MISSING: [Code; 3] = [Code::NoSuchSubject, Code::NoSuchVersion, Code::NoSuchSchema];
 
@@ -36,6 +38,7 @@ pub fn create(host: Box<dyn Host>) -> Arc<dyn Registry> {
         topic: Topic(host),
         reader: Reader::default(),
         workers: Workers::default(),
+        memo_budget: Semaphore::new(MAX_MEMO_TEXT_BYTES).into(),
         next_write: Mutex::new(Instant::now()),
     })
 }
@@ -44,6 +47,7 @@ struct Service {
     topic: Topic,
     reader: Reader,
     workers: Workers,
+    memo_budget: Arc<Semaphore>,
     /// The earliest time for this node's next write. Writers queue for it, because only one could succeed anyway.
     next_write: Mutex<Instant>,
 }
@@ -61,7 +65,8 @@ impl Registry for Service {
             CONTENT_TYPE
         };
         Box::pin(async move {
-            let (status, body) = match self.respond(RestRequest::new(request, caller).into()).await {
+            let request = RestRequest::new(request, caller, self.topic.0.registry_limits());
+            let (status, body) = match self.respond(request.into()).await {
                 Ok(body) => (200, body),
                 Err(error) => (error.status(), error.body()),
             };
@@ -108,8 +113,7 @@ impl Service {
         let mut from_older = None;
         if let (Err(_), Some(last)) = (view.current(), &view.last) {
             from_older = self
-                .workers
-                .run(decision(request, last))
+                .decide(request, last)
                 .await?
                 .ok()
                 .filter(|outcome| outcome.records.is_empty());
@@ -117,7 +121,7 @@ impl Service {
         loop {
             let failure = match view.current() {
                 Ok(snapshot) => {
-                    let decided = self.workers.run(decision(request, &snapshot)).await?;
+                    let decided = self.decide(request, &snapshot).await?;
                     let is_missing = decided.as_ref().is_err_and(|error| MISSING.contains(&error.code));
                     if !is_missing {
                         return decided;
@@ -137,6 +141,18 @@ impl Service {
                 .await
                 .map_err(|_| unreadable(&failure))?;
         }
+    }
+
+    /// Decides a request that is not the writer. It may have to wait after each attempt.
+    async fn decide(&self, request: &Arc<RestRequest>, snapshot: &Arc<Snapshot>) -> Result<Result<Outcome>> {
+        let decide = decision(request, snapshot);
+        let (request, memo_budget) = (request.clone(), self.memo_budget.clone());
+        let attempt = move |budget: &_| {
+            let decided = decide(budget);
+            request.memo.keep_within(&memo_budget);
+            decided
+        };
+        self.workers.run(Arc::new(attempt)).await
     }
 
     /// Tries until the request is done or refused. `failure` gets the latest reason for a delay.

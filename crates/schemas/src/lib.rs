@@ -118,7 +118,10 @@ impl Direction {
 }
 
 /// A parsed schema, with its references resolved.
-pub struct Schema(Parsed);
+pub struct Schema {
+    parsed: Parsed,
+    text_bytes: usize,
+}
 
 enum Parsed {
     Avro(Box<avro::AvroSchema>),
@@ -138,28 +141,34 @@ macro_rules! for_any_format {
 
 impl Schema {
     pub fn parse(format: Format, source: Source, budget: &Budget) -> Result<Schema, Error> {
-        limits::admit(source, budget)?;
-        Ok(Schema(match format {
+        let text_bytes = limits::admit(source, budget)?;
+        let parsed = match format {
             Format::Avro => Parsed::Avro(avro::AvroSchema::parse(source, budget)?.into()),
             Format::Json => Parsed::Json(json::JsonSchema::parse(source, budget)?.into()),
             Format::Protobuf => Parsed::Protobuf(protobuf::ProtobufSchema::parse(source, budget)?.into()),
-        }))
+        };
+        Ok(Schema { parsed, text_bytes })
+    }
+
+    /// Returns the size of the texts that it was parsed from, including those of its references.
+    pub fn text_bytes(&self) -> usize {
+        self.text_bytes
     }
 
     /// The text to store. A schema's GUID is a hash of it, so it must be the same as in Confluent's registry.
     pub fn text(&self) -> String {
-        for_any_format!(&self.0, schema => schema.text())
+        for_any_format!(&self.parsed, schema => schema.text())
     }
 
     /// The text to store with `normalize=true`.
     pub fn normalized(&self) -> String {
-        for_any_format!(&self.0, schema => schema.normalized())
+        for_any_format!(&self.parsed, schema => schema.normalized())
     }
 
     /// A text that two schemas share if a subject takes them for the same version. For Avro, neither the order of
     /// properties counts, nor whether a type is defined in place or in a reference.
     pub fn identity(&self) -> Result<String, Error> {
-        match &self.0 {
+        match &self.parsed {
             Parsed::Avro(schema) => schema.identity(),
             Parsed::Json(schema) => Ok(schema.text()),
             Parsed::Protobuf(schema) => Ok(schema.identity()),
@@ -168,7 +177,7 @@ impl Schema {
 
     /// The text in the form that `Format::other_form` names.
     pub fn in_other_form(&self) -> Result<String, Error> {
-        match &self.0 {
+        match &self.parsed {
             Parsed::Avro(schema) => schema.resolved(),
             Parsed::Json(schema) => Ok(schema.text()),
             Parsed::Protobuf(schema) => Ok(schema.serialized()),
@@ -178,8 +187,8 @@ impl Schema {
     /// Why this schema cannot follow `old`. Empty if it can.
     pub fn compare(&self, old: &Schema, direction: Direction, budget: &Budget) -> Result<Vec<Incompatibility>, Error> {
         let (reader, writer) = match direction {
-            Direction::Backward => (&self.0, &old.0),
-            Direction::Forward => (&old.0, &self.0),
+            Direction::Backward => (&self.parsed, &old.parsed),
+            Direction::Forward => (&old.parsed, &self.parsed),
         };
         match (reader, writer) {
             (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.check_reads(writer, direction, budget),
@@ -201,7 +210,7 @@ impl Schema {
     /// Like `decode`, for one of many records. A record that turns out to be invalid pays for its work too.
     pub fn decode_within(&self, payload: &[u8], budget: &Budget) -> Result<String, Error> {
         budget.spend(1 + payload.len() / limits::BYTES_PER_STEP)?;
-        match &self.0 {
+        match &self.parsed {
             Parsed::Avro(schema) => schema.decode(payload, budget),
             Parsed::Json(schema) => schema.decode(payload),
             Parsed::Protobuf(schema) => schema.decode(payload, budget),
@@ -210,25 +219,29 @@ impl Schema {
 
     /// For a search in Protobuf: fields have the names of the schema, and those with their default are there, too.
     pub fn decode_all_fields(&self, payload: &[u8], budget: &Budget) -> Option<String> {
-        let Parsed::Protobuf(schema) = &self.0 else { return None };
+        let Parsed::Protobuf(schema) = &self.parsed else {
+            return None;
+        };
         schema.decode_all_fields(payload, budget).ok()
     }
 
     /// The name of the Protobuf message that a record has.
     pub fn message_of(&self, payload: &[u8]) -> Option<&str> {
-        let Parsed::Protobuf(schema) = &self.0 else { return None };
+        let Parsed::Protobuf(schema) = &self.parsed else {
+            return None;
+        };
         schema.message_of(payload)
     }
 
     pub fn is_avro(&self) -> bool {
-        matches!(self.0, Parsed::Avro(_))
+        matches!(self.parsed, Parsed::Avro(_))
     }
 
     /// The reverse of `decode`. `message` is the name of a Protobuf message, with or without its package; the default
     /// is the first one. An error in a field begins with its path, as in `items[2].qty: expected int, found "3"`.
     pub fn encode(&self, json: &str, message: Option<&str>, budget: &Budget) -> Result<Vec<u8>, Error> {
         input::admit(json, budget)?;
-        let payload = match &self.0 {
+        let payload = match &self.parsed {
             Parsed::Protobuf(schema) => schema.encode(json, message, budget),
             _ if message.is_some() => Err(Error::Invalid(
                 "only a Protobuf schema has messages to choose from".into(),

@@ -59,8 +59,8 @@ impl Budget {
     }
 }
 
-/// Checks the sizes of the texts, and pays for reading them once.
-pub(crate) fn admit(source: Source, budget: &Budget) -> Result<(), Error> {
+/// Checks the sizes of the texts, and pays for reading them once. Returns their total size.
+pub(crate) fn admit(source: Source, budget: &Budget) -> Result<usize, Error> {
     let referenced = source.dependencies.iter().map(|dependency| dependency.text.len());
     let total = source.text.len() + referenced.sum::<usize>();
     for (what, size, limit) in [
@@ -73,7 +73,8 @@ pub(crate) fn admit(source: Source, budget: &Budget) -> Result<(), Error> {
             )));
         }
     }
-    budget.spend(total / BYTES_PER_STEP)
+    budget.spend(total / BYTES_PER_STEP)?;
+    Ok(total)
 }
 
 /// Shortens an untrusted text for a message.

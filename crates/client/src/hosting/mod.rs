@@ -29,6 +29,7 @@ pub trait Host: Send + Sync {
     fn now(&self) -> Timestamp;
     /// The replication factor of `__consumer_offsets`, which tells how much this cluster cares for its own state.
     fn internal_replication_factor(&self) -> i16;
+    fn registry_limits(&self) -> RegistryLimits;
     /// Makes one attempt to send a request to this or another broker.
     fn ask<'a>(
         &'a self,
@@ -41,6 +42,17 @@ pub trait Host: Send + Sync {
 
     /// Succeeds also if the topic exists.
     fn create_topic(&self, topic: CreatableTopic) -> BoxFuture<'_, io::Result<()>>;
+}
+
+/// How much memory the schemas and settings of a registry may take on each node.
+#[derive(Clone, Copy)]
+pub struct RegistryLimits {
+    /// Beyond this, no schema can be registered.
+    pub max_bytes: usize,
+    /// The same for the versions of one subject, so that one client cannot fill the registry for all.
+    pub max_subject_bytes: usize,
+    /// Beyond this, the node stops loading schemas. Other programs may write to the topic, and know no limit.
+    pub max_loaded_bytes: usize,
 }
 
 /// What ACLs allow the sender of a request.
@@ -66,6 +78,9 @@ pub type FoundSchema = Result<Arc<dyn RecordSchema>, SchemaError>;
 pub trait RecordSchema: Send + Sync {
     /// A subject and a version that have it.
     fn origin(&self) -> (&str, i32);
+
+    /// Returns the size of its text and of all that it refers to. Parsed, it takes up to 25 times as much memory.
+    fn text_bytes(&self) -> usize;
 
     /// Whether its JSON has wrappers like `{"int":7}`, as Avro's has.
     fn wraps_unions(&self) -> bool;

@@ -55,6 +55,10 @@ keys! { OWN:
         "How clients of the registry log in: as on a Kafka listener (listener), as SCRAM users (basic), or not at all (none).";
     "ottla.schema.registry.client.listener.name" String = null, Any, Low, ReadOnly,
         "Kafka listener whose users and certificates the registry shares; without it, one that makes clients log in.";
+    "ottla.schema.registry.max.bytes" Long = null, AtLeast(1), Low, ClusterWide,
+        "Memory that all schemas may take on each broker. The default is 1 GiB, or an eighth of the memory limit if that is less.";
+    "ottla.schema.registry.subject.max.bytes" Long = null, AtLeast(1), Low, ClusterWide,
+        "Memory that the versions of one subject may take. The default is an eighth of ottla.schema.registry.max.bytes.";
     "ottla.ssl.keystore.key.location" String = null, Any, Medium, PerBroker,
         "File with the private key of a PEM key store, if it is not in the file of the certificates.";
     "ottla.sasl.oauthbearer.unsecured.enable" Boolean = "false", Any, Low, ReadOnly,

@@ -5,8 +5,8 @@ use crate::api;
 use crate::broker_pool::User;
 use crate::services::Services;
 use crate::session::peer::Peer;
-use ottla_client::hosting::{BoxFuture, Host};
-use ottla_config::registry::CLIENT_ID;
+use ottla_client::hosting::{BoxFuture, Host, RegistryLimits};
+use ottla_config::registry::{CLIENT_ID, MAX_BYTES, MAX_SUBJECT_BYTES};
 use ottla_messages::create_topics_request::CreatableTopic;
 use ottla_system::locks::Mutex;
 use ottla_types::protocol::any_request::{AnyAnswer, AnyRequest};
@@ -54,6 +54,19 @@ impl Host for Brokers {
             .values()
             .int("offsets.topic.replication.factor");
         i16::try_from(factor).unwrap_or(i16::MAX)
+    }
+
+    fn registry_limits(&self) -> RegistryLimits {
+        let config = self.services.metadata.config();
+        let setting = |key| usize::try_from(config.values().optional_long(key)?).ok();
+        let default = ottla_system::memory_budget(1 << 30);
+        let max_bytes = setting(MAX_BYTES).unwrap_or(default);
+        RegistryLimits {
+            max_bytes,
+            max_subject_bytes: setting(MAX_SUBJECT_BYTES).unwrap_or(max_bytes / 8),
+            // Lowering the setting must not make the existing schemas unreadable.
+            max_loaded_bytes: max_bytes.max(default).saturating_mul(2),
+        }
     }
 
     fn ask<'a>(

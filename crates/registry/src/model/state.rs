@@ -123,6 +123,11 @@ impl State {
         self.of_subject(List::All, subject)
     }
 
+    /// Returns about how much memory the versions of a subject take, including the soft-deleted ones.
+    pub fn bytes_of(&self, subject: &str) -> usize {
+        self.versions(subject).map(Version::size).sum()
+    }
+
     pub fn live_versions(&self, subject: &str) -> impl DoubleEndedIterator<Item = &Version> + use<'_> {
         self.versions(subject).filter(|version| !version.is_deleted)
     }

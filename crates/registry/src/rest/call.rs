@@ -18,8 +18,6 @@ use std::sync::Arc;
 pub const MAX_NAME_BYTES: usize = 4 << 10;
 /// Largest config, and largest metadata and rules of a schema.
 pub const MAX_SETTING_BYTES: usize = 64 << 10;
-/// Each node holds all schemas in memory.
-const MAX_STATE_BYTES: usize = 1 << 30;
 /// Reading or writing this much JSON counts as one step of the budget. So a list has 80 MB at most.
 pub const BYTES_PER_STEP: usize = 16;
 
@@ -114,11 +112,6 @@ impl<'a> Call<'a> {
                 Err(Code::NotPermitted.because(format!("{scope} is in read-only mode")))
             }
         }
-    }
-
-    pub fn check_room(&self) -> Result<()> {
-        let full = || Code::NotPermitted.because("The registry holds 1 GiB. Delete some subjects permanently");
-        (self.state.bytes < MAX_STATE_BYTES).then_some(()).ok_or_else(full)
     }
 
     /// What a reference names. The caller must be allowed to see it, because responses may reveal its content.

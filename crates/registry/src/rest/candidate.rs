@@ -12,6 +12,7 @@ use ottla_schemas::{Direction, Format, Origin, Schema};
 use ottla_system::locks::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// How much of a subject's latest versions is parsed to find the same schema in other words. Older versions are found
 /// only by their exact text.
@@ -20,7 +21,25 @@ const MAX_SEARCHED_BYTES: usize = 2 << 20;
 /// The candidates of a request's previous attempt, by `Origin`. With them, a further attempt is quick, so that a large
 /// schema does not lose each race against small ones on other nodes.
 #[derive(Default)]
-pub struct Memo(Mutex<[Option<Arc<Candidate>>; 2]>);
+pub struct Memo {
+    candidates: Mutex<[Option<Arc<Candidate>>; 2]>,
+    /// This memo's part of the budget that all waiting requests share.
+    reservation: Mutex<Option<OwnedSemaphorePermit>>,
+}
+
+impl Memo {
+    /// Forgets the candidates unless the budget has a permit for each byte of their texts. Call this before a request
+    /// waits: thousands may wait at once, and a parsed schema can take tens of megabytes.
+    pub fn keep_within(&self, budget: &Arc<Semaphore>) {
+        self.reservation.lock().take();
+        let candidates = self.candidates.lock().clone();
+        let bytes: usize = candidates.iter().flatten().map(|it| it.schema.text_bytes()).sum();
+        match budget.clone().try_acquire_many_owned(bytes as u32) {
+            Ok(reservation) => *self.reservation.lock() = Some(reservation),
+            Err(_) => *self.candidates.lock() = Default::default(),
+        }
+    }
+}
 
 /// All that the result of parsing depends on.
 #[derive(PartialEq)]
@@ -60,11 +79,11 @@ impl Candidate {
             origin,
             normalize,
         };
-        let known = memo.0.lock()[origin as usize]
+        let known = memo.candidates.lock()[origin as usize]
             .take()
             .filter(|known| known.input == input);
         let candidate = known.map_or_else(|| Candidate::parse(call, input).map(Arc::new), Ok)?;
-        memo.0.lock()[origin as usize] = Some(candidate.clone());
+        memo.candidates.lock()[origin as usize] = Some(candidate.clone());
         Ok(candidate)
     }
 

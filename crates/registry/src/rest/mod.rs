@@ -5,6 +5,7 @@
 mod call;
 mod candidate;
 mod deletions;
+mod limits;
 mod listings;
 mod query;
 mod reads;
@@ -20,7 +21,7 @@ use crate::model::state::State;
 use crate::rest::call::Call;
 use crate::rest::candidate::Memo;
 use crate::rest::query::Query;
-use ottla_client::hosting::Caller;
+use ottla_client::hosting::{Caller, RegistryLimits};
 use ottla_http::server::Request;
 use ottla_schemas::{Budget, Format};
 use ottla_text::percent;
@@ -61,14 +62,16 @@ impl Outcome {
 pub struct RestRequest {
     request: Request,
     caller: Arc<dyn Caller>,
-    memo: Memo,
+    limits: RegistryLimits,
+    pub memo: Memo,
 }
 
 impl RestRequest {
-    pub fn new(request: Request, caller: Arc<dyn Caller>) -> RestRequest {
+    pub fn new(request: Request, caller: Arc<dyn Caller>, limits: RegistryLimits) -> RestRequest {
         RestRequest {
             request,
             caller,
+            limits,
             memo: Memo::default(),
         }
     }
@@ -97,12 +100,10 @@ impl RestRequest {
         } else {
             &self.request.method
         };
-        route(
-            &call,
-            &self.memo,
-            method,
-            parts.strip_prefix(&["contexts", "."]).unwrap_or(&parts),
-        )
+        let path = parts.strip_prefix(&["contexts", "."]).unwrap_or(&parts);
+        let outcome = route(&call, &self.memo, method, path)?;
+        limits::check_room(state, &outcome.records, self.limits)?;
+        Ok(outcome)
     }
 }
 

@@ -41,6 +41,10 @@ impl RecordSchema for ParsedVersion {
         (&self.subject, self.number)
     }
 
+    fn text_bytes(&self) -> usize {
+        self.schema.text_bytes()
+    }
+
     fn wraps_unions(&self) -> bool {
         self.schema.is_avro()
     }

@@ -31,7 +31,7 @@ pub fn register(call: &Call, memo: &Memo, name: &str) -> Result<Outcome> {
         }
     }
     let candidate = request.candidate(strictest)?;
-    call.check_writable(Some(subject)).and(call.check_room())?;
+    call.check_writable(Some(subject))?;
     let version = match (request.id, is_import) {
         (Some(id), true) => request.imported(&candidate, id)?,
         (None, false) => request.appended(&candidate)?,

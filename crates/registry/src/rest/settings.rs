@@ -45,7 +45,7 @@ pub fn set_config(call: &Call, name: Option<&str>) -> Result<Outcome> {
     if config.text().len() > MAX_SETTING_BYTES {
         return Err(Code::TooLarge.because(format!("A config may have {MAX_SETTING_BYTES} bytes at most")));
     }
-    call.check_writable(subject).and(call.check_room())?;
+    call.check_writable(subject)?;
     if let Some(level) = changes.shift_remove(LEVEL) {
         changes.insert("compatibility".into(), level);
     }
@@ -123,10 +123,6 @@ pub fn set_mode(call: &Call, name: Option<&str>) -> Result<Outcome> {
         if call.state.mode(subject) != Mode::Import && !call.query.flag("force") {
             records = clear_for_import(call, subject)?;
         }
-    }
-    // A full registry that is read-only must still be able to allow deletions.
-    if call.state.in_scope(subject).next().is_none() {
-        call.check_room()?;
     }
     records.push(Record::Mode {
         subject: subject.map(str::to_owned),

@@ -4,6 +4,7 @@
 use crate::store::snapshot::Snapshot;
 use crate::topic::{TOPIC, Topic, TopicError};
 use ottla_client::client::partitions::{EARLIEST, LATEST};
+use ottla_config::registry::MAX_BYTES;
 use ottla_records::batches;
 use ottla_system::Instant;
 use ottla_types::ErrorCode;
@@ -114,6 +115,7 @@ async fn catch_up(topic: &Topic, snapshot: &mut Snapshot) -> Result<(), TopicErr
         return Ok(());
     };
     let end = topic.offset(leader, LATEST).await?;
+    let max_bytes = topic.0.registry_limits().max_loaded_bytes;
     let continues = match snapshot.leader {
         Some(known) if known.topic_id != leader.topic_id || end < snapshot.position => false,
         Some(known) if known.epoch == leader.epoch && end == snapshot.position => true,
@@ -121,7 +123,7 @@ async fn catch_up(topic: &Topic, snapshot: &mut Snapshot) -> Result<(), TopicErr
             let last_epoch = snapshot.last_epoch.filter(|_| known.epoch != leader.epoch);
             match topic.fetch(leader, snapshot.position, last_epoch).await {
                 Err(TopicError::Kafka(ErrorCode::OffsetOutOfRange)) => false,
-                fetched => apply(&fetched?, snapshot).map(|()| true)?,
+                fetched => apply(&fetched?, snapshot, max_bytes).map(|()| true)?,
             }
         }
         None => false,
@@ -133,7 +135,7 @@ async fn catch_up(topic: &Topic, snapshot: &mut Snapshot) -> Result<(), TopicErr
     snapshot.leader = Some(leader);
     while snapshot.position < end {
         let before = snapshot.position;
-        apply(&topic.fetch(leader, before, None).await?, snapshot)?;
+        apply(&topic.fetch(leader, before, None).await?, snapshot, max_bytes)?;
         if snapshot.position == before {
             return Err(TopicError::Other(format!(
                 "its leader sends nothing from offset {before} on"
@@ -143,8 +145,14 @@ async fn catch_up(topic: &Topic, snapshot: &mut Snapshot) -> Result<(), TopicErr
     Ok(())
 }
 
-fn apply(fetched: &[u8], snapshot: &mut Snapshot) -> Result<(), TopicError> {
+fn apply(fetched: &[u8], snapshot: &mut Snapshot, max_bytes: usize) -> Result<(), TopicError> {
     for batch in batches(fetched) {
+        // The broker must survive whatever is in the topic, because it would read the same again after a restart.
+        if snapshot.bytes() > max_bytes {
+            return Err(TopicError::Other(format!(
+                "its schemas need more than {max_bytes} bytes of memory (raise {MAX_BYTES})"
+            )));
+        }
         // Skipping it could give one of its ids to another schema.
         if !batch.is_intact() {
             return Err(TopicError::Other(format!(

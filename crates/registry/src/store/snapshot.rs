@@ -11,10 +11,13 @@ use tracing::warn;
 
 /// The producer id of all registries. Controllers count up from 0, and never reach it.
 pub const PRODUCER_ID: ProducerId = 1 << 62;
-/// Largest decompressed batch.
-pub const MAX_BATCH_BYTES: usize = 256 << 20;
 /// How many records that cannot be used are named in the log.
 const MAX_WARNINGS: usize = 10;
+
+/// Returns the size limit for a batch after decompression.
+pub fn max_batch_bytes() -> usize {
+    ottla_system::memory_budget(256 << 20)
+}
 
 #[derive(Clone, Default)]
 pub struct Snapshot {
@@ -30,6 +33,7 @@ pub struct Snapshot {
     pub own_end: Offset,
     /// Pairs of a key as we write it, and as another program has written it.
     other_spellings: Arc<BTreeSet<(Vec<u8>, Vec<u8>)>>,
+    spelling_bytes: usize,
     skipped: usize,
 }
 
@@ -39,13 +43,16 @@ impl Snapshot {
         if header.next_offset() <= self.position {
             return;
         }
-        let walked = batch.for_each_record(MAX_BATCH_BYTES, |record| {
+        let walked = batch.for_each_record(max_batch_bytes(), |record| {
             if !header.is_control() {
                 let key = record.key.unwrap_or_default();
                 match Record::decode(key, record.value) {
                     Ok(Some(change)) => {
-                        if header.producer_id != PRODUCER_ID && change.key() != key {
-                            Arc::make_mut(&mut self.other_spellings).insert((change.key(), key.to_vec()));
+                        if header.producer_id != PRODUCER_ID
+                            && change.key() != key
+                            && Arc::make_mut(&mut self.other_spellings).insert((change.key(), key.to_vec()))
+                        {
+                            self.spelling_bytes += 2 * (size_of::<Vec<u8>>() + key.len());
                         }
                         self.state.apply(change, record.timestamp);
                     }
@@ -63,6 +70,11 @@ impl Snapshot {
             self.next_sequence = header.last_sequence().checked_add(1).unwrap_or(0);
             self.own_end = self.position;
         }
+    }
+
+    /// Returns about how much memory the snapshot takes.
+    pub fn bytes(&self) -> usize {
+        self.state.bytes + self.spelling_bytes
     }
 
     /// Call this if the topic no longer has the records that were read.

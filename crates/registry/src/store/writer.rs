@@ -3,7 +3,7 @@
 use crate::error::{ApiError, Code};
 use crate::model::records::{Encoded, Record};
 use crate::store::reader::Reader;
-use crate::store::snapshot::{MAX_BATCH_BYTES, PRODUCER_ID, Snapshot};
+use crate::store::snapshot::{PRODUCER_ID, Snapshot, max_batch_bytes};
 use crate::topic::{CONFLUENT_GROUP, Leader, TOPIC, Topic, TopicError};
 use bytes::Bytes;
 use ottla_records::compress::Compression;
@@ -108,7 +108,7 @@ impl Append {
             let fetched = topic.fetch(leader, offset, None).await?;
             if let Some(batch) = batches(&fetched).find(|batch| batch.header.producer_id == PRODUCER_ID) {
                 let mut found = Vec::new();
-                let walked = batch.for_each_record(MAX_BATCH_BYTES, |record| {
+                let walked = batch.for_each_record(max_batch_bytes(), |record| {
                     found.push((
                         record.key.unwrap_or_default().to_vec(),
                         record.value.map(<[u8]>::to_vec),

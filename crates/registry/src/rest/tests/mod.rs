@@ -2,6 +2,7 @@
 
 mod access;
 mod changes;
+mod limits;
 mod lists;
 
 use super::*;
@@ -15,6 +16,7 @@ struct World {
     /// The topic after compaction.
     compacted: Vec<Encoded>,
     rights: Rights,
+    limits: Option<RegistryLimits>,
 }
 
 /// Pairs of an operation and a resource's name. `None` allows all.
@@ -40,7 +42,12 @@ impl World {
             body: body.to_string().into(),
             ..Request::new(method, target, [127, 0, 0, 1].into())
         };
-        RestRequest::new(request, Arc::new(self.rights.clone())).decide(&self.state, &Budget::default())
+        let limits = self.limits.unwrap_or(RegistryLimits {
+            max_bytes: usize::MAX,
+            max_subject_bytes: usize::MAX,
+            max_loaded_bytes: usize::MAX,
+        });
+        RestRequest::new(request, Arc::new(self.rights.clone()), limits).decide(&self.state, &Budget::default())
     }
 
     #[track_caller]
