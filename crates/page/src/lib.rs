@@ -51,6 +51,18 @@ use tracing::warn;
 /// Time limit for a change. The HTTP server closes a connection a second later.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(9);
 
+/// About the most memory that a request takes for decompressed records, parsed schemas, or the list of all groups.
+const LARGE_REQUEST_BYTES: usize = 64 << 20;
+/// The paths whose requests can take that much. Searches have a limit of their own.
+const LARGE_REQUESTS: [&str; 6] = [
+    "/api/group",
+    "/api/groups",
+    "/api/messages",
+    "/api/produce",
+    "/api/resend",
+    "/api/subjects",
+];
+
 /// The JSON text for the page, or the response that says why there is none.
 type Answer = Result<String, Response>;
 
@@ -61,6 +73,8 @@ struct Page {
     writes: Writes,
     sessions: Sessions,
     searches: Semaphore,
+    /// One permit for each of the `LARGE_REQUESTS` that the memory limit allows at once.
+    large_requests: Semaphore,
     node: Box<dyn Node>,
 }
 
@@ -71,6 +85,7 @@ pub fn create(own: BTreeMap<String, OwnListener>, writes: Writes, node: Box<dyn 
         writes,
         sessions: Sessions::default(),
         searches: Semaphore::new(search::MAX_SEARCHES),
+        large_requests: Semaphore::new((system::memory_budget(512 << 20) / LARGE_REQUEST_BYTES).max(2)),
         node,
     })
 }
@@ -124,6 +139,11 @@ async fn data(page: &Page, request: &Request) -> Answer {
         return Err(Response::text(503, "This node is starting or stopping."));
     }
     let entry = Entry::choose(page)?;
+    let _permit = if LARGE_REQUESTS.contains(&request.path.as_str()) {
+        page.large_requests.acquire().await.ok()
+    } else {
+        None
+    };
     match (request.method, request.path.as_str()) {
         (Method::Post, LOGIN) => entry.log_in(request).await,
         (Method::Post, "/api/logout") => {

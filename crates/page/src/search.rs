@@ -58,9 +58,11 @@ pub async fn step(page: &Page, cluster: &mut Cluster, form: SearchForm, schemas:
     let before = cursor.left();
     let count = form.count.unwrap_or(MAX_MESSAGES).clamp(1, MAX_MESSAGES);
     let (mut messages, mut lines, mut bytes) = (Vec::new(), Vec::new(), 0);
+    // 32 MiB, or 16 MiB if the node has 1 GiB.
+    let max_line_bytes = ottla_system::memory_budget(256 << 20) / 8;
     let mut collect = |found: Found<'_>| {
         if form.lines {
-            let line = found.to_line(topic);
+            let line = found.to_line_within(topic, max_line_bytes);
             bytes += line.len();
             lines.push(line);
         } else {

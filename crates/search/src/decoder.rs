@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const MAX_CACHED_SCHEMAS: usize = 100;
+/// Limit for the texts of the cached schemas, which take about 50 MB when parsed. One larger schema is cached alone.
+const MAX_CACHED_TEXT_BYTES: usize = 2 << 20;
 /// A long or a UUID may begin like a schema id, which then leaves this many bytes.
 const PAYLOADS_OF_NUMBERS: [usize; 2] = [3, 11];
 /// After this many unknown ids, the registry is not asked about such bytes any more.
@@ -18,20 +20,27 @@ pub trait SchemaSource: Send + Sync {
 
 /// The latest answers of a registry.
 #[derive(Default)]
-pub struct SchemaCache(BTreeMap<SchemaId, FoundSchema>);
+pub struct SchemaCache {
+    found: BTreeMap<SchemaId, FoundSchema>,
+    text_bytes: usize,
+}
 
 impl SchemaCache {
     pub fn get(&self, id: SchemaId) -> Option<FoundSchema> {
-        self.0.get(&id).cloned()
+        self.found.get(&id).cloned()
     }
 
     pub fn insert(&mut self, id: SchemaId, found: FoundSchema) -> FoundSchema {
-        if self.0.len() >= MAX_CACHED_SCHEMAS {
-            self.0.clear();
+        let text_bytes = match &found {
+            Ok(schema) => schema.text_bytes(),
+            Err(SchemaError::Missing(reason)) => reason.len(),
+            Err(SchemaError::Unavailable(_)) => return found,
+        };
+        if self.found.len() >= MAX_CACHED_SCHEMAS || self.text_bytes + text_bytes > MAX_CACHED_TEXT_BYTES {
+            *self = SchemaCache::default();
         }
-        if !matches!(found, Err(SchemaError::Unavailable(_))) {
-            self.0.insert(id, found.clone());
-        }
+        self.text_bytes += text_bytes;
+        self.found.insert(id, found.clone());
         found
     }
 }

@@ -2,10 +2,12 @@
 
 use crate::decoder::Decoded;
 use crate::piece::Outcome;
-use base64::prelude::{BASE64_STANDARD, Engine};
+use base64::display::Base64Display;
+use base64::prelude::BASE64_STANDARD;
 use ottla_records::Record;
 use ottla_types::PartitionId;
 use serde_json::json;
+use std::io::{self, Write};
 
 pub struct Found<'a> {
     pub partition: PartitionId,
@@ -27,39 +29,80 @@ impl<'a> Found<'a> {
         }
     }
 
-    /// The whole record. Decoded JSON is put in as it is, so that its numbers stay exact.
-    pub fn to_line(&self, topic: &str) -> String {
-        let Found { partition, record, .. } = self;
-        let Record { offset, timestamp, .. } = record;
-        let mut line = format!(
-            r#"{{"topic":{},"partition":{partition},"offset":{offset},"timestamp":{timestamp},"#,
-            json!(topic)
-        );
+    /// Writes the whole record as one line of JSON, without the line break. Decoded JSON is put in as it is, so that its
+    /// numbers stay exact.
+    pub fn write_line(&self, topic: &str, output: &mut dyn Write) -> io::Result<()> {
+        let record = &self.record;
+        write!(output, "{},", self.line_start(topic))?;
         for (name, decoded, bytes) in [("key", &self.key, record.key), ("value", &self.value, record.value)] {
-            line += &decoded
-                .json()
-                .map_or_else(|| field(name, bytes), |json| format!(r#""{name}":{json}"#));
-            line += ",";
+            match decoded.json() {
+                Some(json) => write!(output, r#""{name}":{json}"#)?,
+                None => write_field(name, bytes, output)?,
+            }
+            write!(output, ",")?;
         }
-        line += r#""headers":["#;
+        write!(output, r#""headers":["#)?;
         for (index, (name, value)) in record.headers().enumerate() {
-            let comma = if index > 0 { "," } else { "" };
-            line += &format!("{comma}{{{},{}}}", field("key", Some(name)), field("value", value));
+            write!(output, "{}{{", if index > 0 { "," } else { "" })?;
+            write_field("key", Some(name), output)?;
+            write!(output, ",")?;
+            write_field("value", value, output)?;
+            write!(output, "}}")?;
         }
-        line + match self.outcome {
-            Outcome::Committed => r#"],"aborted":false}"#,
-            Outcome::Aborted => r#"],"aborted":true}"#,
-            Outcome::Undecided => r#"],"aborted":false,"undecided":true}"#,
-        }
+        output.write_all(match self.outcome {
+            Outcome::Committed => br#"],"aborted":false}"#,
+            Outcome::Aborted => br#"],"aborted":true}"#,
+            Outcome::Undecided => br#"],"aborted":false,"undecided":true}"#,
+        })
+    }
+
+    /// Returns the record as one line of JSON. If that would have more than `max_bytes`, the line has only the position
+    /// of the record and an `error`. A batch of 16 kB can expand to a line of 250 MB.
+    pub fn to_line_within(&self, topic: &str, max_bytes: usize) -> String {
+        let mut line = LimitedBuffer {
+            bytes: Vec::new(),
+            max_bytes,
+        };
+        let written = self.write_line(topic, &mut line).ok();
+        written
+            .and_then(|()| String::from_utf8(line.bytes).ok())
+            .unwrap_or_else(|| {
+                let error = "The record is too large for the web UI. Read it with ottla search.";
+                format!(r#"{},"error":"{error}"}}"#, self.line_start(topic))
+            })
+    }
+
+    fn line_start(&self, topic: &str) -> String {
+        let (topic, partition) = (json!(topic), self.partition);
+        let Record { offset, timestamp, .. } = self.record;
+        format!(r#"{{"topic":{topic},"partition":{partition},"offset":{offset},"timestamp":{timestamp}"#)
     }
 }
 
-fn field(name: &str, bytes: Option<&[u8]>) -> String {
-    match bytes.map(str::from_utf8).transpose() {
-        Ok(text) => format!(r#""{name}":{}"#, json!(text)),
-        Err(_) => format!(
-            r#""{name}_base64":"{}""#,
-            BASE64_STANDARD.encode(bytes.unwrap_or_default())
-        ),
+fn write_field(name: &str, bytes: Option<&[u8]>, output: &mut dyn Write) -> io::Result<()> {
+    if let Ok(text) = bytes.map(str::from_utf8).transpose() {
+        write!(output, r#""{name}":"#)?;
+        return Ok(serde_json::to_writer(output, &text)?);
+    }
+    let encoded = Base64Display::new(bytes.unwrap_or_default(), &BASE64_STANDARD);
+    write!(output, r#""{name}_base64":"{encoded}""#)
+}
+
+/// A buffer that fails instead of growing beyond its limit.
+struct LimitedBuffer {
+    bytes: Vec<u8>,
+    max_bytes: usize,
+}
+
+impl Write for LimitedBuffer {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.bytes.len() + bytes.len() > self.max_bytes {
+            return Err(io::ErrorKind::QuotaExceeded.into());
+        }
+        self.bytes.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }

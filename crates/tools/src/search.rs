@@ -181,7 +181,7 @@ async fn print_matches(search: &mut Search<'_>, topic: &str, max: u64, timeout: 
         let mut print = |found: Found<'_>| {
             progress::erase();
             matches += 1;
-            written = writeln!(output, "{}", found.to_line(topic));
+            written = found.write_line(topic, &mut output).and_then(|()| writeln!(output));
             written.is_ok() && matches < max
         };
         let stepped = search.step(&mut cursor, &mut print).await;
