@@ -98,6 +98,20 @@ def test_only_new_settings_restart_the_nodes(values, restarts):
     assert (before != after) == restarts
 
 
+def test_web_ui_is_off_by_default_and_a_certificate_turns_on_https():
+    def http_settings(values):
+        node = settings(render(values), 0)
+        return node["ottla.http.listener"], node["ottla.http.ui.enable"]
+
+    assert http_settings("") == ("0.0.0.0:8080", "false")
+    assert http_settings("page: {enabled: true}") == ("0.0.0.0:8080", "true")
+    assert http_settings(EVERYTHING) == ("https://0.0.0.0:8080", "true")
+    objects = render(EVERYTHING)
+    assert pods(objects)["node"]["spec"]["containers"][0]["readinessProbe"]["httpGet"]["scheme"] == "HTTPS"
+    [endpoint] = objects["ServiceMonitor/ottla"]["spec"]["endpoints"]
+    assert (endpoint["scheme"], endpoint["tlsConfig"]["serverName"]) == ("https", "ottla.data.svc.cluster.local")
+
+
 def test_values_become_settings():
     objects = render(EVERYTHING)
     node = settings(objects, 4)
@@ -206,6 +220,7 @@ def test_chart_renders_the_same_as_a_subchart(tmp_path):
         ("external: {type: LoadBalancer}", "external.host"),
         ("config: {broker.session.timeout.ms: 100}", "must be longer than broker.heartbeat.interval.ms"),
         ("config: {authorizer.class.name: StandardAuthorizer}", "would refuse the nodes themselves"),
+        ("page: {writes: true}", "needs page.enabled"),
         ("monitoring: {alerts: true}", "needs monitoring.serviceMonitor"),
     ],
 )

@@ -239,7 +239,9 @@ class TestSecureCluster:
         assert "Avg latency" in release.run("helm test ottla --logs")
         [topic] = json.loads(release.tool("topics --describe --topic private --output json"))
         assert topic["configs"].items() >= {"cleanup.policy": "compact,delete", "retention.ms": "2592000000"}.items()
-        assert "<title>" in release.kubectl("exec deploy/ottla-admin -- curl http://ottla-page:8080/")
+        release.kubectl("expose service ottla-page --name ui --type NodePort --port 8080")
+        ui = f"https://{machines(release)[0]}:{release.get('service/ui')['spec']['ports'][0]['nodePort']}/"
+        assert "<title>" in release.run(f"curl --retry 6 --retry-connrefused --cacert ca.crt {ui}")
 
         release.kubectl("expose service ottla --name registry --type NodePort --port 8081")
         port = release.get("service/registry")["spec"]["ports"][0]["nodePort"]

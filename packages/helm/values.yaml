@@ -33,7 +33,8 @@ resources:
 config: {}
 
 tls:
-  # A secret with tls.crt, tls.key and ca.crt. It turns on TLS for all Kafka listeners and the schema registry.
+  # A secret with tls.crt, tls.key and ca.crt. It turns on TLS for all Kafka listeners, and HTTPS for the metrics, the web
+  # UI and the schema registry.
   secret: ""
 
 auth:
@@ -77,9 +78,12 @@ networkPolicy:
   http: []
 
 page:
-  # Adds the service NAME-page. The pods always serve the page, on the port of their metrics.
+  # Serves the web UI on port 8080, beside the metrics. Without auth.secret, everyone who can reach that port can read
+  # all records. By default, the port has only the metrics and the health checks.
+  enabled: false
+  # Adds the service NAME-page, and implies `enabled`.
   service: false
-  # Lets the page create topics, produce records and reset offsets.
+  # Lets the web UI create topics, produce records and reset offsets.
   writes: false
 
 schemaRegistry:

@@ -577,6 +577,51 @@ fn the_page_is_served_with_tls() {
     let mut status = [0; 12];
     stream.read_exact(&mut status).unwrap();
     assert_eq!(&status, b"HTTP/1.1 200");
+
+    let without_tls = |path| http::get(("127.0.0.1", port), path).0;
+    wait_until(|| without_tls("/ready") == 200);
+    assert_eq!(["/", "/api/cluster", "/metrics"].map(without_tls), [400; 3]);
+}
+
+#[test]
+fn metrics_and_health_checks_can_be_served_without_the_web_ui() {
+    let folder = TestFolder::make();
+    let (broker, browser) = open(Start::on(folder.path()).set("ottla.http.ui.enable", "false"));
+    fill(&mut broker.client(), &["t"]);
+    assert_eq!(["/metrics", "/health"].map(|path| browser.get(path).0), [200; 2]);
+    assert_eq!(["/", "/api/messages?topic=t"].map(|path| browser.get(path).0), [404; 2]);
+    assert_eq!(browser.post("/api/search", r#"{"topic":"t"}"#).0, 404);
+}
+
+#[test]
+fn a_node_warns_if_the_web_ui_would_take_passwords_in_clear_text() {
+    let folder = TestFolder::make();
+    let keys = Authority::new("authority").sign("ui", &[]).save(&folder, "ui.pem");
+    let data = folder.join("data");
+    let https = users::broker(&data)
+        .set("listener.name.http.ssl.keystore.type", "PEM")
+        .set("listener.name.http.ssl.keystore.location", &keys);
+    for (start, scheme, warns) in [
+        (users::broker(&data), "http", true),
+        (users::broker(&data).set("ottla.http.ui.enable", "false"), "http", false),
+        (https, "https", false),
+        (Start::on(&data), "http", false),
+    ] {
+        let broker = start
+            .set("ottla.http.listener", &format!("{scheme}://127.0.0.1:0"))
+            .start();
+        let log = broker.stop().1;
+        assert_eq!(log.contains("The web UI takes the passwords"), warns, "{log}");
+    }
+}
+
+#[test]
+fn the_time_of_a_failed_login_does_not_show_the_work_for_the_user() {
+    let folder = TestFolder::make();
+    let (_broker, browser) = open(users::broker(folder.path()));
+    let began = std::time::Instant::now();
+    assert_eq!(browser.log_in("unknown", "wrong").err(), Some(401));
+    assert!(began.elapsed().as_millis() >= 250);
 }
 
 #[test]

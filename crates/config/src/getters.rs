@@ -29,6 +29,7 @@ macro_rules! getters {
 }
 
 getters! {
+    http_ui_enable: boolean = "ottla.http.ui.enable";
     log_level: text = "ottla.log.level";
     log_requests: boolean = "ottla.log.requests.enable";
     log_requests_client_id: text = "ottla.log.requests.client.id";

@@ -11,7 +11,7 @@ use crate::sessions::Credentials;
 use crate::{Answer, Page, cluster, parse_form, required, to_json};
 use ottla_client::client::Client;
 use ottla_client::client::settings::{ClientSettings, Login};
-use ottla_client::hosting::page::{Node, OwnListener};
+use ottla_client::hosting::page::{Node, OwnListener, Writes};
 use ottla_config::BrokerConfig;
 use ottla_config::listener::Endpoint;
 use ottla_decisions::auth::authorizer::Requester;
@@ -73,6 +73,22 @@ fn choose_listener<'c>(node: &dyn Node, config: &'c BrokerConfig) -> Option<(&'c
         with_password.min_by_key(|(name, _)| is_inter_broker(name))
     };
     chosen.filter(|(_, proof)| *proof != Proof::Other)
+}
+
+/// Warns if the login form would send passwords without TLS. The listener that a node opens on loopback by default is
+/// exempt, because its passwords do not leave the machine.
+pub fn warn_of_clear_text(node: &dyn Node, writes: Writes) {
+    let config = node.config();
+    let is_default_on_loopback = config.is_http_implicit && writes == Writes::Direct;
+    if let Some((listener, Proof::Password)) = choose_listener(node, &config)
+        && !config.uses_https()
+        && !is_default_on_loopback
+    {
+        warn!(
+            "The web UI takes the passwords of the listener {listener} in clear text, without TLS. Put https:// before \
+             the address in ottla.http.listener, or turn the web UI off with ottla.http.ui.enable=false."
+        );
+    }
 }
 
 /// The person in front of the browser.

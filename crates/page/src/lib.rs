@@ -80,6 +80,7 @@ struct Page {
 
 /// Creates the page of a node.
 pub fn create(own: BTreeMap<String, OwnListener>, writes: Writes, node: Box<dyn Node>) -> Arc<dyn WebPage> {
+    access::warn_of_clear_text(&*node, writes);
     Arc::new(Page {
         own,
         writes,

@@ -34,7 +34,8 @@ listener.security.protocol.map: {{ replace "*" $protocol "CLIENT:*,INTERNAL:*,CO
 # The root of a volume may have lost+found.
 log.dirs: /var/lib/kafka/data/log
 ottla.auto.format.enable: true
-ottla.http.listener: 0.0.0.0:8080
+ottla.http.listener: {{ if .Values.tls.secret }}https://{{ end }}0.0.0.0:8080
+ottla.http.ui.enable: {{ or .Values.page.enabled .Values.page.service }}
 ottla.http.writes: {{ .Values.page.writes }}
 {{- if .Values.rackLabel }}
 broker.rack: ${env:RACK}

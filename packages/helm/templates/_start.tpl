@@ -40,6 +40,7 @@ exec ottla --config /tmp/server.properties ${LOST_VOTERS:+--override ottla.quoru
 {{- end }}
 
 {{- define "ottla.confirmStart" }}
+# A node answers this request without TLS, even if the port uses HTTPS.
 wget -q -Y off -O /dev/null http://127.0.0.1:8080/ready
 if ! grep -qx '#settings={{ include "ottla.settingsHash" . }}' /tmp/server.properties; then
   echo "The node runs, but not with the settings of this pod's version."

@@ -11,6 +11,13 @@ spec:
     matchLabels: {{- include "ottla.selector" (list . "metrics") | nindent 6 }}
   endpoints:
     - port: http
+      {{- with .Values.tls.secret }}
+      scheme: https
+      tlsConfig:
+        ca: {secret: {name: {{ quote . }}, key: ca.crt}}
+        # Prometheus connects to the addresses of the pods, which the certificate does not name.
+        serverName: {{ $name }}.{{ include "ottla.domain" $ }}
+      {{- end }}
       relabelings:
         - {targetLabel: job, replacement: {{ $job }}}
         # Strimzi's dashboards select by these labels.

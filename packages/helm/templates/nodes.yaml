@@ -122,7 +122,7 @@ spec:
         # A node may need days to catch up.
         failureThreshold: 1000000000
       readinessProbe:
-        httpGet: {port: http, path: /ready}
+        httpGet: {port: http, path: /ready, scheme: {{ if .Values.tls.secret }}HTTPS{{ else }}HTTP{{ end }}}
         periodSeconds: 2
         timeoutSeconds: 2
       # /health fails while a node waits for the others or has a failed disk, and a restart would not help then.

@@ -11,6 +11,8 @@ keys! { OWN:
         "Directory ids of voters that are lost for good; the only voter that is left then goes on without them.";
     "ottla.http.listener" String = null, Any, High, ReadOnly,
         "Address of the web page, the metrics and the health check, as PORT, HOST:PORT or https://HOST:PORT.";
+    "ottla.http.ui.enable" Boolean = "true", Any, High, ReadOnly,
+        "Whether ottla.http.listener serves the web UI. With false, it serves only /metrics, /health and /ready.";
     "ottla.http.client.listener.name" String = null, Any, Low, ReadOnly,
         "Listener through which the web page reaches the brokers; without it, the page chooses.";
     "ottla.http.writes" Boolean = null, Any, Medium, ReadOnly,

@@ -26,6 +26,9 @@ const BUSY_TRANSFER_TIMEOUT: Duration = Duration::from_millis(250);
 /// This much of each body does not count towards `Limits::body_memory`, so that large ones cannot lock out the others.
 const FREE_BODY_BYTES: usize = 64 << 10;
 
+/// The first byte that a TLS client sends.
+const TLS_HANDSHAKE: u8 = 0x16;
+
 /// A status and its reason.
 type Refusal = (u16, &'static str);
 const TOO_LARGE: Refusal = (413, "The request is too large.");
@@ -47,6 +50,7 @@ struct Connection<'a> {
 pub(super) fn serve(
     socket: TcpStream,
     peer: IpAddr,
+    first_byte: u8,
     server: &Server,
 ) -> Pin<Box<dyn Future<Output = io::Result<()>> + Send + '_>> {
     let connection = Connection {
@@ -61,17 +65,22 @@ pub(super) fn serve(
         tokio::select! {
             // Bytes that have arrived count as progress, even if this task runs late.
             biased;
-            done = connection.exchange(socket) => done,
+            done = connection.exchange(socket, first_byte) => done,
             error = connection.watchdog() => Err(error),
         }
     })
 }
 
 impl Connection<'_> {
-    async fn exchange(&self, socket: TcpStream) -> io::Result<()> {
+    async fn exchange(&self, socket: TcpStream, first_byte: u8) -> io::Result<()> {
         let options = &self.server.options;
+        let mut only_path = None;
         let (stream, user) = match (options.tls)() {
             Security::None => (Stream::Plain(socket), None),
+            _ if first_byte != TLS_HANDSHAKE && self.peer.is_loopback() && options.plain_probe_path.is_some() => {
+                only_path = options.plain_probe_path;
+                (Stream::Plain(socket), None)
+            }
             Security::Tls(secured) | Security::TlsWithoutNameCheck(secured) => {
                 let (stream, shown) = secured.accept(socket).await?;
                 (stream, shown.is_some().then(|| secured.principal(shown)).transpose()?)
@@ -91,7 +100,10 @@ impl Connection<'_> {
             .auto_date_header(false)
             .max_headers(MAX_HEADERS)
             .max_header_size(options.max_head_bytes)
-            .serve_connection(transport, service_fn(|request| self.respond(request, user.clone())));
+            .serve_connection(
+                transport,
+                service_fn(|request| self.respond(request, user.clone(), only_path)),
+            );
         serving.await.map_err(io::Error::other)
     }
 
@@ -110,9 +122,13 @@ impl Connection<'_> {
         &self,
         request: hyper::Request<Incoming>,
         user: Option<String>,
+        only_path: Option<&str>,
     ) -> io::Result<hyper::Response<WholeBody>> {
         let mut memory = None;
         let mut response = match self.read(request, user, &mut memory).await {
+            Ok(request) if only_path.is_some_and(|path| path != request.path) => {
+                self.server.handler.refusal(400, "This port uses HTTPS.\n")
+            }
             Ok(request) => {
                 self.step_timeout.send_replace(self.server.options.timeout);
                 self.server.handler.handle(request, self.server).await?

@@ -49,6 +49,8 @@ pub struct Options {
     pub headers: &'static [(&'static str, &'static str)],
     /// Called for each connection, because certificates may be replaced.
     pub tls: Box<dyn Fn() -> Security + Send + Sync>,
+    /// A path that clients on this machine may request without TLS, even if `tls` is on.
+    pub plain_probe_path: Option<&'static str>,
     /// Time limit for a whole request and its response.
     pub timeout: Duration,
     pub limits: Limits,
@@ -75,6 +77,7 @@ impl Options {
             max_body_bytes,
             headers: &[],
             tls: Box::new(|| Security::None),
+            plain_probe_path: None,
             timeout: TIMEOUT,
             limits: Limits {
                 connections: MAX_CONNECTIONS,
@@ -213,10 +216,11 @@ pub async fn serve(listener: Arc<TcpListener>, options: Options, handler: Box<dy
             let serving = async {
                 // `readable` would not wait, because tokio assumes that a new connection has data.
                 let is_overloaded = || silent_slot.semaphore().available_permits() == 0;
-                unless_overloaded(is_overloaded, first_byte_timeout, socket.peek(&mut [0])).await??;
+                let mut first_byte = [0];
+                unless_overloaded(is_overloaded, first_byte_timeout, socket.peek(&mut first_byte)).await??;
                 let _slot = server.connections.acquire().await;
                 drop(silent_slot);
-                connection::serve(socket, peer.ip().to_canonical(), &server).await
+                connection::serve(socket, peer.ip().to_canonical(), first_byte[0], &server).await
             };
             // An error concerns only this client: it has disconnected, is too slow, or does not speak HTTP.
             let _ = timeout(server.options.timeout, serving).await;

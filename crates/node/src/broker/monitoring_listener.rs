@@ -70,7 +70,7 @@ pub fn bind(
         _starting: starting,
         address: bound,
         writes: writes(config, bound),
-        page,
+        page: page.filter(|_| config.http_ui_enable()),
     }))
 }
 

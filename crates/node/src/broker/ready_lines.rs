@@ -33,6 +33,7 @@ pub struct Announcement {
     /// The address of the HTTP listener, if there is one.
     http: Option<SocketAddr>,
     scheme: &'static str,
+    has_web_ui: bool,
     registry_url: Option<String>,
 }
 
@@ -70,6 +71,7 @@ impl Announcement {
             line,
             http,
             scheme: if config.uses_https() { "https" } else { "http" },
+            has_web_ui: config.roles.broker && config.http_ui_enable(),
             registry_url,
         }
     }
@@ -91,7 +93,7 @@ impl Announcement {
         let reach = if is_public { ", on all addresses" } else { "" };
         let scheme = self.scheme;
         match self.http.map(reachable) {
-            Some(http) if self.roles.broker => lines.push(format!(
+            Some(http) if self.has_web_ui => lines.push(format!(
                 "The page is at {scheme}://{http}/ with /metrics and /health{reach}"
             )),
             Some(http) => lines.push(format!("The metrics are at {scheme}://{http}/metrics{reach}")),

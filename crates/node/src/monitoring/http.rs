@@ -55,6 +55,8 @@ pub async fn serve(socket: Arc<TcpListener>, tls: ListenerAccess, site: impl Sit
     let mut options = Options {
         headers: RESPONSE_HEADERS,
         tls: Box::new(move || tls.security()),
+        // The startup probe of the Helm chart uses BusyBox's wget, whose TLS is too old for rustls.
+        plain_probe_path: Some(READY),
         ..Options::new(MAX_HEAD_BYTES, MAX_BODY_BYTES)
     };
     options.limits.body_memory = response_memory();

@@ -149,7 +149,10 @@ async fn answer(node: Arc<MonitoredNode>, request: Request) -> Response {
         READY => readiness::answer(&node),
         _ => match node.page.clone() {
             Some(page) => page.answer(request).await,
-            None => Response::text(404, "This node has no web page.\n"),
+            None => Response::text(
+                404,
+                "This node has no web UI. The paths are /metrics, /health and /ready\n",
+            ),
         },
     }
 }
