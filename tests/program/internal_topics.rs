@@ -1,6 +1,8 @@
-//! Settings of internal topics that were made for a larger cluster.
+//! Internal topics: settings that were made for a larger cluster, and who may write to them.
 
-use crate::support::{Start, TestFolder};
+use crate::support::client::{Client, TOPIC};
+use crate::support::log::plain_batch;
+use crate::support::{Start, TestFolder, users};
 use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
 use ottla_messages::find_coordinator_response::FindCoordinatorResponse;
 use ottla_types::ErrorCode;
@@ -44,4 +46,27 @@ fn a_topic_that_needs_more_brokers_is_logged_once_with_the_remedy() {
         let parts = [" WARN ", "needs 3 brokers", &format!("{key}=1")];
         assert!(parts.iter().all(|part| line.contains(part)), "{line}");
     }
+}
+
+#[test]
+fn only_brokers_may_write_to_the_metadata_of_tiered_storage() {
+    const METADATA: &str = "__remote_log_metadata";
+    let (write, cluster_action, cluster) = (4, 9, 4);
+    let produce = |client: &mut Client| {
+        let response = client.produce(METADATA, 0, plain_batch("forged", 1, 10)).unwrap();
+        ErrorCode::from_code(response.error_code)
+    };
+    let folder = TestFolder::make();
+    let broker = users::broker(folder.path()).start();
+    let mut admin = users::come(broker.address(), "admin");
+    admin.create_ready_topic(METADATA, 1, &[]);
+    admin.allow("alice", write, (TOPIC, "*"));
+    let mut alice = users::come(broker.address(), "alice");
+    assert_eq!(produce(&mut alice), ErrorCode::TopicAuthorizationFailed);
+    admin.allow("alice", cluster_action, (cluster, "kafka-cluster"));
+    assert_eq!(produce(&mut alice), ErrorCode::None);
+    broker.stop();
+
+    let without_acls = Start::on(folder.path()).start();
+    assert_eq!(produce(&mut without_acls.client()), ErrorCode::InvalidTopicException);
 }

@@ -44,6 +44,7 @@ use ottla_records::validate::{Accepted, Rejection};
 use ottla_system::blocking::Attempt;
 use ottla_system::{Instant, spawn_blocking};
 use ottla_types::clock::milliseconds;
+use ottla_types::topics::REMOTE_LOG_METADATA;
 use ottla_types::{ErrorCode, NO_TIMESTAMP, Timestamp, Uuid, topics};
 use std::sync::Arc;
 use tokio::time::timeout_at;
@@ -300,9 +301,20 @@ fn find_topic<'a>(image: &'a Image, topic: &TopicProduceData) -> Option<&'a Arc<
     }
 }
 
-/// Whether the topic is internal and this client may not write to it.
+/// Returns true if the topic holds state of the cluster, and this client may not write to it.
+///
+/// A forged record in `__remote_log_metadata` can delete the records of any tiered topic. With ACLs, writing there needs
+/// ClusterAction. Without them, the client id at least prevents accidents, as it does for Kafka's internal topics.
 fn is_kept_from(cx: &Context, topic: &str) -> bool {
-    topics::is_internal(topic) && cx.client_id.as_deref() != Some(ADMIN_CLIENT)
+    let is_admin = || cx.client_id.as_deref() == Some(ADMIN_CLIENT);
+    if topic == REMOTE_LOG_METADATA && cx.access.is_none() {
+        let is_kafka_broker = cx
+            .client_id
+            .as_ref()
+            .is_some_and(|id| id.starts_with(REMOTE_LOG_METADATA));
+        return !(is_kafka_broker || cx.is_between_nodes() || is_admin());
+    }
+    topics::is_internal(topic) && !is_admin()
 }
 
 /// Limit for the invalid records that a response names.
@@ -340,7 +352,10 @@ impl Appender<'_> {
         let found = find_topic(self.image, topic);
         let name = found.map_or(&topic.name, |found| &found.name).clone();
         let parts = topic.partition_data.len();
-        let is_allowed = || self.cx.allows_parts(Operation::Write, Resource::Topic(&name), parts);
+        let is_allowed = || {
+            self.cx.allows_parts(Operation::Write, Resource::Topic(&name), parts)
+                && (name != REMOTE_LOG_METADATA || self.cx.allows(Operation::ClusterAction, Resource::Cluster))
+        };
         let target = match found {
             None if self.cx.prefix.version > 12 => Err(ErrorCode::UnknownTopicId),
             _ if !is_allowed() => Err(ErrorCode::TopicAuthorizationFailed),
