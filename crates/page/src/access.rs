@@ -18,16 +18,21 @@ use ottla_decisions::auth::authorizer::Requester;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::auth::sasl::Mechanism;
 use ottla_security::tls;
+use ottla_system::Instant;
 use ottla_types::ErrorCode;
 use ottla_types::protocol::principal::Principal;
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::sleep_until;
 use tracing::warn;
 
 /// Time limit for connecting and for each step of a login. The listener may delay a login by a second.
 const CONNECTING: Duration = Duration::from_secs(3);
+/// A failed login takes a multiple of this time. SCRAM is used only for users who exist, and is some milliseconds slower
+/// than PLAIN, so the exact time would reveal them.
+const FAILED_LOGIN_STEP: Duration = Duration::from_millis(250);
 
 /// The kind of authentication that a listener requires.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -250,10 +255,11 @@ impl<'a> Entry<'a> {
         });
         let busy = |_| Response::text(429, "Too many logins at once. Try again.");
         // Logins wait in a queue, so that a few connections with wrong passwords cannot lock other users out.
-        let _permit = tokio::time::timeout(CONNECTING, sessions.logins.acquire())
+        let permit = tokio::time::timeout(CONNECTING, sessions.logins.acquire())
             .await
             .map_err(busy)?;
         let viewer = Viewer::new(Some(credentials.clone()), request);
+        let began = Instant::now();
         match self.connect(&viewer, cluster::READING).client.brokers("login").await {
             Ok(_) => {}
             // The broker's text names the mechanism, which would reveal whether the user exists.
@@ -262,6 +268,9 @@ impl<'a> Entry<'a> {
                 if sessions.should_log(request.peer, self.page.node.clock().uptime()) {
                     warn!(peer = %request.peer, "Failed authentication on the web page");
                 }
+                drop(permit);
+                let steps = began.elapsed().div_duration_f64(FAILED_LOGIN_STEP).ceil();
+                sleep_until(began + FAILED_LOGIN_STEP.mul_f64(steps)).await;
                 return Err(Response::text(401, "The user or the password is wrong."));
             }
             Err(failure) => return Err(failure.into()),
