@@ -14,7 +14,7 @@ const PURE: [&str; 5] = ["messages", "types", "text", "records", "config"];
 const OPEN: [&str; 4] = ["system", "tls", "http", "security"];
 
 const ALLOWED: &[(&str, &[&str])] = &[
-    ("net", &["api", "services", "session"]),
+    ("net", &["api", "logging", "services", "session"]),
     (
         "api",
         &[
@@ -54,12 +54,22 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "session",
-        &["auth", "controller", "group", "logging", "metadata", "quorum", "quota"],
+        &[
+            "auth",
+            "controller",
+            "events",
+            "group",
+            "logging",
+            "metadata",
+            "quorum",
+            "quota",
+        ],
     ),
     (
         "services",
         &[
             "broker_pool",
+            "logging",
             "reset_memory",
             "telemetry",
             "share_fetch",
@@ -132,7 +142,17 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("registry", &["auth", "client", "hosting", "schemas"]),
     (
         "registry_host",
-        &["api", "auth", "broker_pool", "hosting", "services", "session"],
+        &[
+            "api",
+            "auth",
+            "broker_pool",
+            "controller",
+            "events",
+            "hosting",
+            "logging",
+            "services",
+            "session",
+        ],
     ),
     ("schemas", &[]),
     ("log", &["storage"]),
@@ -213,6 +233,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "group",
             "hosting",
             "log",
+            "logging",
             "metadata",
             "registry_host",
             "replication",

@@ -54,6 +54,15 @@ class Server(Podman):
         return int(self.shell("systemctl show --property MainPID --value ottla"))
 
 
+def test_service_is_confined_and_other_users_cannot_read_its_files(debian):
+    with Server(debian) as server:
+        server.shell(f"echo ottla.audit.log.file=/var/log/ottla/audit.log >>{CONFIG}; systemctl start ottla")
+        server.shell(f"echo one | ottla console-producer {SERVER} --topic orders")
+        assert "Topic created" in server.shell("cat /var/log/ottla/audit.log")
+        assert server.shell(f"find {CONFIG} /var/lib/ottla /var/log/ottla -perm -o=r") == ""
+        assert server.succeeds("systemd-analyze security --threshold 50 ottla")
+
+
 def test_share_groups_work_with_the_settings_of_the_package(debian):
     with Server(debian) as server:
         server.shell(f"systemctl start ottla; echo one | ottla console-producer {SERVER} --topic orders")

@@ -1,5 +1,6 @@
 //! `ottla partitions accept-loss` on a single node. `integrity.rs` has the leader that waits for an absent replica.
 
+use crate::audit_log;
 use crate::doctor::{PATIENT, assert_healthy, await_report};
 use crate::support::client::Client;
 use crate::support::log::{content, plain_batch, read_all};
@@ -11,6 +12,7 @@ use bytes::Bytes;
 use ottla_messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use ottla_messages::delete_records_response::DeleteRecordsResponse;
 use ottla_types::ErrorCode;
+use serde_json::json;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 
@@ -27,9 +29,12 @@ fn a_lost_segment_stops_consumers_until_its_loss_is_accepted() {
         let path = folder.join(MIDDLE_SEGMENT).with_extension(extension);
         assert!(fs::remove_file(path).is_ok() || extension != "log");
     }
-    let broker = Start::on(folder.path()).start();
+    let logs = TestFolder::make();
+    let broker = audit_log::audited(Start::on(folder.path()), &logs).start();
     assert!(is_corrupt(&mut connect(&broker), 3));
     refuse_then_accept(&folder, broker, "offsets 2-3:", &[0, 1, 4, 5, 6]);
+    let entry = json!({"action": "Loss of records accepted", "offsets": "2..4", "principal": "User:ANONYMOUS"});
+    assert_eq!(audit_log::count(&logs, entry), 1);
 }
 
 #[test]

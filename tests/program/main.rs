@@ -4,6 +4,7 @@
 mod accept_loss;
 mod access;
 mod addresses;
+mod audit_log;
 mod bearer;
 mod bearer_nodes;
 mod command_line;

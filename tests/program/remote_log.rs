@@ -199,7 +199,7 @@ pub fn observe(folder: &Path, config: &BrokerConfig, cluster_id: &str, directory
         directory,
         seed: [7; 32],
     };
-    Quorum::start(opened, identity, config, clock)
+    Quorum::start(opened, identity, config, clock, Default::default())
 }
 
 fn batch(base: Offset, epoch: LeaderEpoch) -> (Offset, Bytes) {

@@ -40,7 +40,7 @@ pub fn run(scene: &Scene) {
     scene.let_time_pass(&ended);
     let clock = Arc::new(ManualClock::at(NOW));
     write_bootstrap(scene);
-    let quorum = Quorum::start(open(scene, &config), identity(), &config, clock);
+    let quorum = Quorum::start(open(scene, &config), identity(), &config, clock, Default::default());
     let mut acknowledged = shuttle::future::block_on(live(quorum));
     ended.store(true, Ordering::Relaxed);
 

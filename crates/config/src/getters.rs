@@ -29,6 +29,7 @@ macro_rules! getters {
 }
 
 getters! {
+    audit_log_file: text = "ottla.audit.log.file";
     http_ui_enable: boolean = "ottla.http.ui.enable";
     log_level: text = "ottla.log.level";
     log_requests: boolean = "ottla.log.requests.enable";

@@ -60,6 +60,7 @@ use crate::coordinator::hanging::OpenTransactions;
 use crate::coordinator::shares::ShareCoordinators;
 use crate::coordinator::transactions::TransactionCoordinators;
 use crate::fetcher::Fetchers;
+use crate::logging::audit::AuditLog;
 use crate::quorum::observer::Observer;
 use crate::quorum::replica::{Quorum, QuorumHandle};
 use crate::replication::replica_manager::ReplicaManager;
@@ -579,6 +580,7 @@ fn process(options: &NodeOptions) -> Result<Process, NodeError> {
         clock,
         fresh_id: || Uuid::from_random(random()),
         loggers: options.logging.clone(),
+        audit_log: AuditLog::open(&options.config).map_err(NodeError::System)?,
         warnings: Default::default(),
         request_times: options.config.http_listener().map(|_| RequestTimes::new(api::name_of)),
         client_metrics: ClientMetrics::new(&options.config),
@@ -644,7 +646,12 @@ fn services(
         limits: Default::default(),
     };
     Services {
-        request_log: Arc::new(RequestLog::new(config, metadata.published.clone(), api::name_of)),
+        request_log: Arc::new(RequestLog::new(
+            config,
+            process.audit_log.clone(),
+            metadata.published.clone(),
+            api::name_of,
+        )),
         process,
         controller,
         metadata,
@@ -680,8 +687,10 @@ async fn start_quorum(
 ) -> Result<(Opened, Quorum), NodeError> {
     let clock = process.clock.clone();
     let min_producer_id = process.resets.as_ref().map_or(0, |resets| resets.min_producer_id());
+    let audit_log = process.audit_log.clone();
     let starting = system::spawn_blocking(move || {
-        let quorum = cluster::join(&config, &folders, &sockets, &clock, min_producer_id)?;
+        let identity = cluster::identity(&config, &folders, &sockets, min_producer_id);
+        let quorum = cluster::join(&config, &folders, identity, &clock, audit_log)?;
         let opened = Opened {
             config,
             folders,

@@ -4,6 +4,7 @@
 //! Levels are kept by the targets that the lines show, which are mostly Rust modules. Kafka's tools name Java loggers
 //! instead, so `LOGGERS` maps the best known of those to the targets that do the same work here.
 
+pub mod audit;
 mod lines;
 
 use crate::logging::lines::{Lines, without_crate};

@@ -123,6 +123,10 @@ impl Viewer {
         }
     }
 
+    pub fn principal(&self) -> &str {
+        &self.requester.principal
+    }
+
     pub fn user(&self) -> Option<&str> {
         self.credentials.as_ref().map(|credentials| credentials.user.as_str())
     }
@@ -261,9 +265,10 @@ impl<'a> Entry<'a> {
         let viewer = Viewer::new(Some(credentials.clone()), request);
         let began = Instant::now();
         match self.connect(&viewer, cluster::READING).client.brokers("login").await {
-            Ok(_) => {}
+            Ok(_) => self.page.node.audit_login(&credentials.user, request.peer, true),
             // The broker's text names the mechanism, which would reveal whether the user exists.
             Err(failure) if failure.code == ErrorCode::SaslAuthenticationFailed => {
+                self.page.node.audit_login(&credentials.user, request.peer, false);
                 // The listener logs the failure, too, but with the address of this node.
                 if sessions.should_log(request.peer, self.page.node.clock().uptime()) {
                     warn!(peer = %request.peer, "Failed authentication on the web page");

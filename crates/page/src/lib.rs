@@ -33,7 +33,7 @@ use crate::http::{Method, Request, Response};
 use crate::sessions::Sessions;
 use ottla_client::client::failure::ClientError;
 use ottla_client::hosting::BoxFuture;
-use ottla_client::hosting::page::{LOGIN, Node, OwnListener, WebPage, Writes};
+use ottla_client::hosting::page::{LOGIN, Node, OwnListener, WebPage, WebUiChange, Writes};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_http::server as http_server;
 use ottla_system as system;
@@ -254,15 +254,21 @@ async fn write(page: &Page, entry: &Entry<'_>, request: &Request) -> Answer {
         _ => Err(not_found()),
     }?;
     // The brokers see only the address of this node.
-    if let Ok(ChangeTarget { topic, group }) = parse_form(request)
-        && matches!(action, "empty-topic" | "delete-topic" | "delete-group")
-    {
+    let ChangeTarget { topic, group } = parse_form(request).unwrap_or_default();
+    page.node.audit_change(&WebUiChange {
+        action,
+        principal: viewer.principal(),
+        address: request.peer,
+        topic: topic.as_deref(),
+        group: group.as_deref(),
+    });
+    if matches!(action, "empty-topic" | "delete-topic" | "delete-group") {
         warn!(action, topic, group, user = viewer.user(), peer = %request.peer, "Data was deleted on the web page");
     }
     Ok(answer)
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 struct ChangeTarget {
     topic: Option<String>,
     group: Option<String>,

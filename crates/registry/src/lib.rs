@@ -11,6 +11,7 @@
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![warn(clippy::unwrap_used)]
 
+mod changes;
 mod error;
 mod model;
 pub mod remote;

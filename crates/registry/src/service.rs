@@ -1,5 +1,6 @@
 //! The I/O around a request: wait for a current state, decide on another thread, and append the records.
 
+use crate::changes::PendingChanges;
 use crate::error::{ApiError, Code, Result};
 use crate::model::records::Record;
 use crate::rest::record_schema;
@@ -30,7 +31,11 @@ const MAX_MEMO_TEXT_BYTES: usize = 2 << 20;
 const MISSING: [Code; 3] = [Code::NoSuchSubject, Code::NoSuchVersion, Code::NoSuchSchema];
 
 /// A batch and its response, while it is unknown whether it was appended. Deciding again could delete a second version.
-type Pending = Option<(Append, String)>;
+struct PendingWrite {
+    append: Append,
+    response: String,
+    changes: PendingChanges,
+}
 
 /// Creates the registry of a broker.
 pub fn create(host: Box<dyn Host>) -> Arc<dyn Registry> {
@@ -159,7 +164,7 @@ impl Service {
     async fn write(
         &self,
         request: &Arc<RestRequest>,
-        pending: &mut Pending,
+        pending: &mut Option<PendingWrite>,
         failure: &mut TopicError,
     ) -> Result<String> {
         let mut next_write = self.next_write.lock().await;
@@ -193,8 +198,12 @@ impl Service {
     }
 
     /// Returns `None` if another node was faster.
-    async fn try_write(&self, request: &Arc<RestRequest>, pending: &mut Pending) -> Result<Option<String>, WriteError> {
-        let (append, _) = match pending {
+    async fn try_write(
+        &self,
+        request: &Arc<RestRequest>,
+        pending: &mut Option<PendingWrite>,
+    ) -> Result<Option<String>, WriteError> {
+        let write = match pending {
             Some(pending) => pending,
             None => {
                 let snapshot = self.reader.next_round().await.current()?;
@@ -207,14 +216,20 @@ impl Service {
                         Record::Schema { value, .. } => value.as_ref(),
                         _ => None,
                     }));
-                pending.insert((
-                    Append::prepare(&self.topic, &snapshot, &outcome.records).await?,
-                    outcome.body,
-                ))
+                pending.insert(PendingWrite {
+                    append: Append::prepare(&self.topic, &snapshot, &outcome.records).await?,
+                    response: outcome.body,
+                    changes: PendingChanges::new(request.caller.clone(), &outcome.records),
+                })
             }
         };
-        let is_committed = append.attempt(&self.topic, &self.reader).await?;
-        Ok(pending.take().filter(|_| is_committed).map(|(_, body)| body))
+        let attempted = write.append.attempt(&self.topic, &self.reader).await;
+        let is_decided = !matches!(attempted, Err(WriteError::Unavailable(_)));
+        let response = pending.take_if(|_| is_decided).map(|write| {
+            write.changes.finish(matches!(attempted, Ok(true)));
+            write.response
+        });
+        Ok(if attempted? { response } else { None })
     }
 }
 

@@ -5,7 +5,7 @@ use crate::support::certificates::{Authority, Identity, connect};
 use crate::support::client::TOPIC;
 use crate::support::provider::Key;
 use crate::support::{TestFolder, tool, users};
-use crate::{bearer, page};
+use crate::{audit_log, bearer, page};
 
 /// Kafka's codes for ACLs.
 const READ: i8 = 3;
@@ -59,6 +59,42 @@ fn users_get_the_subjects_of_their_topics_from_the_api_and_on_the_page() {
         );
     }
     assert_eq!(browser.get("/api/subject?subject=wages-value").0, 403);
+}
+
+#[test]
+fn authentications_denials_and_changes_are_logged_with_their_user() {
+    let folder = TestFolder::make();
+    let (broker, anonymous) = start(audit_log::audited(users::broker(&folder.join("data")), &folder));
+    let admin = anonymous.with_login("admin:admin-secret");
+    for _ in 0..2 {
+        admin.register("s", &schema("a"));
+    }
+    admin.call("PUT /config/s", &json!({"compatibility": "NONE"}));
+    for (login, code) in [
+        ("bob:bob-secret", 40301),
+        ("bob:wrong", 401),
+        ("admin:admin-secret", 200),
+    ] {
+        assert_eq!(
+            anonymous.with_login(login).code("DELETE /subjects/s", &Value::Null),
+            code
+        );
+    }
+    for fields in [
+        json!({"action": "Schema registered", "subject": "s", "version": 1, "principal": "User:admin"}),
+        json!({"action": "Schema config set", "subject": "s", "to": r#"{"compatibilityLevel":"NONE"}"#}),
+        json!({"action": "Subject soft-deleted", "subject": "s", "unconfirmed": null}),
+        json!({"event": "access_denied", "principal": "User:bob", "api": "SchemaRegistry"}),
+        json!({"event": "authentication_succeeded", "principal": "User:bob", "listener": "SCHEMA_REGISTRY"}),
+        json!({"event": "authentication_failed", "user": "bob", "listener": "SCHEMA_REGISTRY"}),
+    ] {
+        assert_eq!(audit_log::count(&folder, fields.clone()), 1, "{fields}");
+    }
+    let log = broker.stop().1;
+    assert!(
+        log.contains("Subject soft-deleted subject=s principal=User:admin"),
+        "{log}"
+    );
 }
 
 #[test]

@@ -61,6 +61,19 @@ pub trait Caller: Send + Sync {
     fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool;
     /// Like `allows`, but for filtering a list: a refusal is not logged.
     fn would_allow(&self, operation: Operation, resource: Resource<'_>) -> bool;
+    /// Logs a change that this caller has made. It is not confirmed if the registry cannot tell whether it was stored.
+    fn log_change(&self, change: &RegistryChange, is_confirmed: bool);
+}
+
+/// A change of the registry, as the logs show it.
+pub struct RegistryChange {
+    pub action: &'static str,
+    /// `None` for the settings of the whole registry.
+    pub subject: Option<String>,
+    pub version: Option<i32>,
+    pub schema_id: Option<i32>,
+    /// The new config or mode.
+    pub to: Option<String>,
 }
 
 /// A schema registry. The node has checked the login of each caller.

@@ -10,6 +10,7 @@ use ottla_http::server::{Request, Response};
 use ottla_types::NodeId;
 use ottla_types::clock::Clock;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// The path of logins. The node limits them apart from other requests.
@@ -40,6 +41,20 @@ pub trait Node: Send + Sync {
     fn mechanisms(&self, config: &BrokerConfig, listener: &str) -> Vec<Mechanism>;
     /// The schema registry, if there is one that admits a viewer who has logged in on this listener.
     fn schemas(&self, listener: &str, user: Option<&str>, requester: &Requester) -> Option<ViewedRegistry>;
+    /// Adds a login to the audit log, with the address of the browser. The brokers see only the address of this node.
+    fn audit_login(&self, user: &str, address: IpAddr, has_succeeded: bool);
+    /// The same for a change that a viewer has made.
+    fn audit_change(&self, change: &WebUiChange<'_>);
+}
+
+/// A change that was made in the web UI.
+pub struct WebUiChange<'a> {
+    /// The last part of the request's path, such as `delete-topic`.
+    pub action: &'a str,
+    pub principal: &'a str,
+    pub address: IpAddr,
+    pub topic: Option<&'a str>,
+    pub group: Option<&'a str>,
 }
 
 /// A schema registry, and the rights of one viewer in it.

@@ -3,6 +3,8 @@
 use crate::key::keys;
 
 keys! { OWN:
+    "ottla.audit.log.file" String = null, Any, Medium, ReadOnly,
+        "File to which the node appends a line of JSON for each authentication, denied request and administrative change. Without it, there is no audit log.";
     "ottla.auto.format.enable" Boolean = "false", Any, Medium, ReadOnly,
         "Whether a node with empty log dirs asks the controllers, and then joins their cluster or begins one with them.";
     "ottla.fast.failover.enable" Boolean = "true", Any, Medium, ReadOnly,

@@ -41,7 +41,7 @@ pub async fn handle(
         };
         if error.is_none() {
             admin!(
-                Some(&cx.actor()),
+                &cx.author(),
                 "Replica assigned to a log dir",
                 topic,
                 partition = partition_index,

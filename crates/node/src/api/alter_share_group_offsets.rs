@@ -44,7 +44,7 @@ pub async fn handle(
             image_with(metadata, controller, SHARE_GROUP_STATE).await;
         }
         reset(coordinators, &request.group_id, &mut offsets).await?;
-        events::groups::log_reset(&cx.actor(), &request.group_id, &resets_of(&offsets));
+        events::groups::log_reset(&cx.author(), &request.group_id, &resets_of(&offsets));
         Ok(offsets)
     };
     let altered = altering.await;

@@ -27,7 +27,7 @@ pub async fn handle(cx: &Context, coordinators: &Coordination, request: DeleteGr
         }
         let deleted = delete(coordinators, &group_id).await;
         if deleted.as_ref().is_ok_and(|result| result.error_code == 0) {
-            admin!(Some(&cx.actor()), "Group deleted", group = group_id.as_str());
+            admin!(&cx.author(), "Group deleted", group = group_id.as_str());
         }
         results.push(deleted.unwrap_or_else(|error| DeletableGroupResult {
             error_code: error.code(),

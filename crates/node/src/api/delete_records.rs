@@ -92,11 +92,7 @@ fn log_deletions(cx: &Context, deletions: &[Deletion], starts: &[Result<Offset, 
             to: start.ok().filter(|start| *start > deletion.start)?,
         })
     });
-    partitions::log(
-        "Records deleted",
-        Kind::Admin(Some(&cx.actor())),
-        &Vec::from_iter(moved),
-    );
+    partitions::log("Records deleted", Kind::Admin(&cx.author()), &Vec::from_iter(moved));
 }
 
 /// Returns a response with the errors so far, and the offset below which each other partition is to be deleted. All

@@ -71,7 +71,7 @@ async fn delete(
     let results = Vec::from_iter(results);
     for topic in results.iter().filter(|topic| topic.error_code == 0) {
         let (group, topics) = (request.group_id.as_str(), topic.topic_name.as_str());
-        admin!(Some(&cx.actor()), "Offsets deleted", group, topics);
+        admin!(&cx.author(), "Offsets deleted", group, topics);
     }
     Ok(results)
 }

@@ -156,7 +156,7 @@ fn route(
 fn log_levels(cx: &Context, changes: &[Change]) {
     for Change { name, operation, value } in changes {
         let to = value.as_deref().filter(|_| matches!(operation, Operation::Set));
-        admin!(Some(&cx.actor()), "Log level changed", logger = name, to);
+        admin!(&cx.author(), "Log level changed", logger = name, to);
     }
 }
 

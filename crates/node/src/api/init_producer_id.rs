@@ -103,8 +103,8 @@ async fn assign(
 /// Checks authorization. An idempotent producer without transactions must be allowed to write to at least one topic.
 fn check_access(cx: &Context, request: &InitProducerIdRequest) -> Result<(), ErrorCode> {
     let Some(id) = &request.transactional_id else {
-        let is_allowed = cx.would_allow(Operation::IdempotentWrite, Resource::Cluster)
-            || cx.allows_some(Operation::Write, ResourceType::Topic);
+        let is_allowed = cx.allows_some(Operation::Write, ResourceType::Topic)
+            || cx.allows(Operation::IdempotentWrite, Resource::Cluster);
         return is_allowed.then_some(()).ok_or(ErrorCode::ClusterAuthorizationFailed);
     };
     let id = Resource::TransactionalId(id);

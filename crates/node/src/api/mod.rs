@@ -621,8 +621,12 @@ fn begin_within<'a>(
         });
         return Err(close("only super users are served until the ACLs are loaded".into()));
     }
+    let access = authorizer.map(|authorizer| {
+        let access = Access::of(authorizer, services.metadata.image(), peer, name);
+        Arc::new(access.audited(&services.process.audit_log, client_id.as_ref()))
+    });
     let cx = Context {
-        access: authorizer.map(|authorizer| Arc::new(Access::of(authorizer, services.metadata.image(), peer, name))),
+        access,
         usage: services.security.usage.clone(),
         report: services.request_log.report(),
         peer: peer.clone(),

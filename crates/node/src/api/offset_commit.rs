@@ -89,7 +89,7 @@ async fn commit(
         .of_group(group, command, only!(CommitFromOutside))
         .await??;
     if !resets.is_empty() {
-        events::groups::log_reset(&cx.actor(), group, &resets);
+        events::groups::log_reset(&cx.author(), group, &resets);
     }
     Ok(())
 }

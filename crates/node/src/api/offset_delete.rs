@@ -65,7 +65,7 @@ pub async fn handle(
         let partitions = topic.partitions.iter().filter(|partition| partition.error_code == 0);
         partitions.map(|partition| (topic.name.as_str(), partition.partition_index))
     });
-    events::groups::log_deleted_offsets(&cx.actor(), &group, &Vec::from_iter(deleted));
+    events::groups::log_deleted_offsets(&cx.author(), &group, &Vec::from_iter(deleted));
     if response.error_code == 0 && !unknown.is_empty() {
         response.topics = with_unknown(response.topics, unknown);
     }

@@ -25,7 +25,7 @@ pub async fn handle(
     let (voter, is_forwarded) = (request.voter_id, controller.forwards(cx));
     let response = controller.ask_quorum(cx, request, Operation::Alter, refuse).await?;
     if response.error_code == 0 && !is_forwarded {
-        admin!(Some(&cx.actor()), "Voter removed", voter);
+        admin!(&cx.author(), "Voter removed", voter);
     }
     Ok(response)
 }

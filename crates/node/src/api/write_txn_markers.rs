@@ -37,8 +37,13 @@ fn log_markers(cx: &Context, response: &WriteTxnMarkersResponse) {
     for marker in &response.markers {
         for topic in &marker.topics {
             for written in topic.partitions.iter().filter(|partition| partition.error_code == 0) {
-                admin!(Some(&cx.actor()), "Transaction ended by hand", topic = %topic.name,
-                    partition = written.partition_index, producer_id = marker.producer_id);
+                admin!(
+                    &cx.author(),
+                    "Transaction ended by hand",
+                    topic = topic.name.as_str(),
+                    partition = written.partition_index,
+                    producer_id = marker.producer_id
+                );
             }
         }
     }

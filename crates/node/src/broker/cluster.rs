@@ -4,6 +4,7 @@ use crate::broker::folders::Folders;
 use crate::broker::registration::controller_endpoints;
 use crate::broker::sockets::Bound;
 use crate::broker::{NodeError, random};
+use crate::logging::audit::AuditLog;
 use crate::quorum::metadata_files::StoreSettings;
 use crate::quorum::metadata_loader::DamagedLog;
 use crate::quorum::metadata_store::{MetadataStore, Opened};
@@ -31,16 +32,15 @@ use tracing::warn;
 pub fn join(
     config: &BrokerConfig,
     folders: &Folders,
-    sockets: &[Bound],
+    mut identity: Identity,
     clock: &SharedClock,
-    min_producer_id: i64,
+    audit_log: AuditLog,
 ) -> Result<Quorum, NodeError> {
     let failed = |error: &dyn std::fmt::Display| {
         // The log dir itself is not named, because the advice to replace a folder must not hit its partitions.
         let folder = folders.metadata_place().folder;
         NodeError::MetadataLog(format!("the metadata log in {}: {error}", folder.display()))
     };
-    let mut identity = identity(config, folders, sockets, min_producer_id);
     let mut mark = VoterMark::read(
         folders.metadata_place().folder,
         &folders.cluster_id,
@@ -73,7 +73,7 @@ pub fn join(
         opened.keep_mark(mark, has_company).map_err(|error| failed(&error))?;
     }
     warn_of_clear_text(config);
-    Ok(Quorum::start(opened, identity, config, clock.clone()))
+    Ok(Quorum::start(opened, identity, config, clock.clone(), audit_log))
 }
 
 /// Opens the metadata log. A broker fetches a damaged one again, but for a controller it is an error.
@@ -262,7 +262,8 @@ fn with_advice(error: &StoreError, is_one_of_several: bool) -> String {
     }
 }
 
-fn identity(config: &BrokerConfig, folders: &Folders, sockets: &[Bound], min_producer_id: i64) -> Identity {
+/// Returns what this node tells the quorum about itself.
+pub fn identity(config: &BrokerConfig, folders: &Folders, sockets: &[Bound], min_producer_id: i64) -> Identity {
     let supported = Features::new(config.unstable_feature_versions());
     let features = supported.supported().iter().map(|feature| {
         let range = VersionRange {

@@ -136,6 +136,7 @@ impl PeerQuery<'_> {
                 .protocol
                 .uses_sasl()
                 .then(|| UserSources::new(live, Arc::default(), process.clock.clone())),
+            audit_log: process.audit_log.clone(),
             fresh_id: process.fresh_id,
             answer: DescribeClusterResponse {
                 ottla_membership: Some(Box::new(Membership {

@@ -1,8 +1,9 @@
 //! The events of the active controller. They are logged once their records are committed.
 
 use crate::events::partitions::Kind;
-use crate::events::{admin, partitions};
+use crate::events::{Author, admin, partitions};
 use crate::logging::STATE;
+use crate::logging::audit::AuditLog;
 use ottla_decisions::auth::resource::{Operation, PatternType, Permission, ResourceType};
 use ottla_decisions::controller::events::{Actor, BrokerEvent, Event, PartitionEvent, Reason, Transition};
 use ottla_decisions::metadata::{Acl, QuotaEntity, ResourceKind};
@@ -13,8 +14,10 @@ use std::collections::VecDeque;
 use tracing::{info, warn};
 
 /// The events of decisions that are not committed yet. There are as many as wait for the metadata log.
-#[derive(Default)]
-pub struct PendingEvents(Mutex<VecDeque<Decision>>);
+pub struct PendingEvents {
+    decisions: Mutex<VecDeque<Decision>>,
+    audit_log: AuditLog,
+}
 
 struct Decision {
     /// The offset after its last record.
@@ -24,19 +27,28 @@ struct Decision {
 }
 
 impl PendingEvents {
+    pub fn new(audit_log: AuditLog) -> PendingEvents {
+        PendingEvents {
+            decisions: Mutex::default(),
+            audit_log,
+        }
+    }
+
     pub fn add(&self, end: Offset, actor: Option<Actor>, events: Vec<Event>) {
         if !events.is_empty() {
-            self.0.lock().push_back(Decision { end, actor, events });
+            self.decisions.lock().push_back(Decision { end, actor, events });
         }
     }
 
     pub fn log_committed(&self, committed: Offset) {
-        let mut pending = self.0.lock();
+        let mut pending = self.decisions.lock();
         let count = pending.partition_point(|decision| decision.end <= committed);
         let decisions = Vec::from_iter(pending.drain(..count));
         drop(pending);
         for Decision { actor, events, .. } in decisions {
-            events.into_iter().for_each(|event| log(event, actor.as_ref()));
+            let audit_log = self.audit_log.clone();
+            let author = Author { actor, audit_log };
+            events.into_iter().for_each(|event| log(event, &author));
         }
     }
 }
@@ -44,7 +56,7 @@ impl PendingEvents {
 /// The next controller may keep these changes, and will not log them.
 impl Drop for PendingEvents {
     fn drop(&mut self) {
-        let changes: usize = self.0.lock().iter().map(|decision| decision.events.len()).sum();
+        let changes: usize = self.decisions.lock().iter().map(|decision| decision.events.len()).sum();
         if changes > 0 {
             warn!(target: STATE, changes, "This controller is no longer active, so its next changes may not take effect");
             self.log_committed(Offset::MAX);
@@ -52,17 +64,34 @@ impl Drop for PendingEvents {
     }
 }
 
-fn log(event: Event, actor: Option<&Actor>) {
+fn log(event: Event, author: &Author) {
     match event {
         Event::TopicCreated(new) => {
             let configs = (!new.configs.is_empty()).then(|| new.configs.join(";"));
-            admin!(actor, "Topic created", topic = %new.topic, topic_id = %new.id, partitions = new.partitions,
-                replicas = new.replicas, configs);
+            admin!(
+                author,
+                "Topic created",
+                topic = new.topic.as_str(),
+                topic_id = new.id.to_string(),
+                partitions = new.partitions,
+                replicas = new.replicas,
+                configs
+            );
         }
         Event::PartitionsAdded(new) => {
-            admin!(actor, "Partitions added", topic = %new.topic, partitions = new.partitions);
+            admin!(
+                author,
+                "Partitions added",
+                topic = new.topic.as_str(),
+                partitions = new.partitions
+            );
         }
-        Event::TopicDeleted { topic, id } => admin!(actor, "Topic deleted", %topic, topic_id = %id),
+        Event::TopicDeleted { topic, id } => admin!(
+            author,
+            "Topic deleted",
+            topic = topic.as_str(),
+            topic_id = id.to_string()
+        ),
         Event::Config {
             resource,
             key,
@@ -70,18 +99,23 @@ fn log(event: Event, actor: Option<&Actor>) {
             to,
         } => {
             let name = |kind| (resource.kind == kind).then_some(resource.name.as_str());
-            admin!(actor, if to.is_some() { "Config set" } else { "Config deleted" },
+            admin!(
+                author,
+                if to.is_some() { "Config set" } else { "Config deleted" },
                 topic = name(ResourceKind::Topic),
                 broker = name(ResourceKind::Broker).map(|id| if id.is_empty() { "all" } else { id }),
                 group = name(ResourceKind::Group),
                 subscription = name(ResourceKind::ClientMetrics),
-                %key, from = from.as_deref(), to = to.as_deref());
+                key = key.as_str(),
+                from = from.as_deref(),
+                to = to.as_deref()
+            );
         }
-        Event::AclCreated(acl) => log_acl("ACL created", &acl, actor),
-        Event::AclDeleted(acl) => log_acl("ACL deleted", &acl, actor),
+        Event::AclCreated(acl) => log_acl("ACL created", &acl, author),
+        Event::AclDeleted(acl) => log_acl("ACL deleted", &acl, author),
         Event::Quota { entity, key, from, to } => {
             let message = if to.is_some() { "Quota set" } else { "Quota deleted" };
-            admin!(actor, message, entity = name_of(&entity), %key, from, to);
+            admin!(author, message, entity = name_of(&entity), key = key.as_str(), from, to);
         }
         Event::Credential {
             user,
@@ -93,7 +127,7 @@ fn log(event: Event, actor: Option<&Actor>) {
             } else {
                 "SCRAM credential set"
             };
-            admin!(actor, message, %user, mechanism);
+            admin!(author, message, user = user.as_str(), mechanism);
         }
         Event::Token { owner, id, expires } => {
             let message = if expires.is_some() {
@@ -101,33 +135,34 @@ fn log(event: Event, actor: Option<&Actor>) {
             } else {
                 "Delegation token removed"
             };
-            admin!(actor, message, %owner, token_id = %id, expires = expires.map(calendar::rfc_3339));
+            admin!(
+                author,
+                message,
+                owner = owner.as_str(),
+                token_id = id.as_str(),
+                expires = expires.map(calendar::rfc_3339)
+            );
         }
-        Event::Feature { name, from, to } => admin!(actor, "Feature level changed", feature = %name, from, to),
-        Event::ControllerUnregistered(controller) => admin!(actor, "Controller unregistered", controller),
-        Event::Broker(broker, event) => log_broker(broker, event, actor),
-        Event::Partitions(event, reason, transitions) => log_partitions(event, reason, &transitions, actor),
+        Event::Feature { name, from, to } => admin!(author, "Feature level changed", feature = name.as_str(), from, to),
+        Event::ControllerUnregistered(controller) => admin!(author, "Controller unregistered", controller),
+        Event::Broker(broker, event) => log_broker(broker, event, author),
+        Event::Partitions(event, reason, transitions) => log_partitions(event, reason, &transitions, author),
     }
 }
 
-fn log_partitions(
-    event: PartitionEvent,
-    reason: Reason,
-    transitions: &[Transition<Vec<NodeId>>],
-    actor: Option<&Actor>,
-) {
+fn log_partitions(event: PartitionEvent, reason: Reason, transitions: &[Transition<Vec<NodeId>>], author: &Author) {
     let is_preferred = matches!(reason, Reason::Preferred);
     let reason = explain(reason);
     let (message, kind) = match event {
-        PartitionEvent::ReassignmentStarted => ("Reassignment started", Kind::Admin(actor)),
-        PartitionEvent::ReassignmentCancelled => ("Reassignment cancelled", Kind::Admin(actor)),
-        PartitionEvent::ReassignmentCompleted => ("Reassignment completed", Kind::Admin(actor)),
-        PartitionEvent::LeaderChanged if actor.is_some() => ("Leader changed", Kind::Admin(actor)),
+        PartitionEvent::ReassignmentStarted => ("Reassignment started", Kind::Admin(author)),
+        PartitionEvent::ReassignmentCancelled => ("Reassignment cancelled", Kind::Admin(author)),
+        PartitionEvent::ReassignmentCompleted => ("Reassignment completed", Kind::Admin(author)),
+        PartitionEvent::LeaderChanged if author.actor.is_some() => ("Leader changed", Kind::Admin(author)),
         PartitionEvent::LeaderChanged if is_preferred => ("Leader changed", Kind::Recovery(&reason)),
         PartitionEvent::LeaderChanged => ("Leader changed", Kind::Normal(&reason)),
         PartitionEvent::LeaderElectedUncleanly => {
-            if actor.is_some() {
-                partitions::log("Unclean leader election requested", Kind::Admin(actor), transitions);
+            if author.actor.is_some() {
+                partitions::log("Unclean leader election requested", Kind::Admin(author), transitions);
             }
             ("Unclean leader election, records may be lost", Kind::Harmful(&reason))
         }
@@ -137,15 +172,18 @@ fn log_partitions(
     partitions::log(message, kind, transitions);
 }
 
-fn log_acl(message: &str, acl: &Acl, actor: Option<&Actor>) {
-    admin!(actor, message,
-        resource = %acl.resource_name,
-        resource_type = ResourceType::from_code(acl.resource_type).map(tracing::field::display),
-        pattern_type = PatternType::from_code(acl.pattern_type).map(tracing::field::display),
-        permission = Permission::from_code(acl.permission_type).map(tracing::field::display),
-        operation = Operation::from_code(acl.operation).map(tracing::field::display),
-        acl_principal = %acl.principal,
-        acl_host = %acl.host);
+fn log_acl(message: &str, acl: &Acl, author: &Author) {
+    admin!(
+        author,
+        message,
+        resource = acl.resource_name.as_str(),
+        resource_type = ResourceType::from_code(acl.resource_type).map(|it| it.to_string()),
+        pattern_type = PatternType::from_code(acl.pattern_type).map(|it| it.to_string()),
+        permission = Permission::from_code(acl.permission_type).map(|it| it.to_string()),
+        operation = Operation::from_code(acl.operation).map(|it| it.to_string()),
+        acl_principal = acl.principal.as_str(),
+        acl_host = acl.host.as_str()
+    );
 }
 
 fn name_of(QuotaEntity(parts): &QuotaEntity) -> String {
@@ -155,7 +193,7 @@ fn name_of(QuotaEntity(parts): &QuotaEntity) -> String {
     Vec::from_iter(parts).join(",")
 }
 
-fn log_broker(broker: NodeId, event: BrokerEvent, actor: Option<&Actor>) {
+fn log_broker(broker: NodeId, event: BrokerEvent, author: &Author) {
     match event {
         BrokerEvent::Registered => info!(target: STATE, broker, "Broker registered"),
         BrokerEvent::Unfenced => info!(target: STATE, broker, "Broker serves clients"),
@@ -164,7 +202,7 @@ fn log_broker(broker: NodeId, event: BrokerEvent, actor: Option<&Actor>) {
         // The task that has noticed it knows why, and warns.
         BrokerEvent::Fenced => {}
         BrokerEvent::LogDirFailed => warn!(target: STATE, broker, "Broker has an offline log dir"),
-        BrokerEvent::Unregistered => admin!(actor, "Broker unregistered", broker),
+        BrokerEvent::Unregistered => admin!(author, "Broker unregistered", broker),
     }
 }
 

@@ -1,8 +1,7 @@
 //! Logs rebalances, and offsets that were reset, were deleted or have expired.
 
-use crate::events::{admin, listed};
+use crate::events::{Author, audit_change, listed, log_change};
 use crate::logging::GROUPS;
-use ottla_decisions::controller::events::Actor;
 use ottla_decisions::group::{Cause, Event, MemberSummary, OffsetReset, RebalanceReport};
 use ottla_system::standard_error::caused_by;
 use ottla_types::PartitionId;
@@ -120,7 +119,7 @@ fn given(text: &str) -> Option<&str> {
     Some(text).filter(|text| !text.is_empty())
 }
 
-pub fn log_reset(actor: &Actor, group: &str, resets: &[OffsetReset]) {
+pub fn log_reset(author: &Author, group: &str, resets: &[OffsetReset]) {
     let one = |OffsetReset {
                    topic,
                    partition,
@@ -130,11 +129,22 @@ pub fn log_reset(actor: &Actor, group: &str, resets: &[OffsetReset]) {
         Some(from) => format!("{topic}-{partition} from {from} to {to}"),
         None => format!("{topic}-{partition} to {to}"),
     };
+    for reset in resets {
+        audit_change!(
+            author,
+            "Offsets reset",
+            group,
+            topic = reset.topic.as_str(),
+            partition = reset.partition,
+            from = reset.from,
+            to = reset.to
+        );
+    }
     if !resets.is_empty() {
         let topics = listed(BTreeSet::from_iter(resets.iter().map(|reset| &reset.topic)), ",");
         let offsets = listed(resets.iter().map(one), "; ");
-        admin!(
-            Some(actor),
+        log_change!(
+            author,
             "Offsets reset",
             group,
             topics,
@@ -144,12 +154,15 @@ pub fn log_reset(actor: &Actor, group: &str, resets: &[OffsetReset]) {
     }
 }
 
-pub fn log_deleted_offsets(actor: &Actor, group: &str, deleted: &[(&str, PartitionId)]) {
+pub fn log_deleted_offsets(author: &Author, group: &str, deleted: &[(&str, PartitionId)]) {
+    for (topic, partition) in deleted {
+        audit_change!(author, "Offsets deleted", group, topic, partition);
+    }
     if !deleted.is_empty() {
         let topics = listed(BTreeSet::from_iter(deleted.iter().map(|(topic, _)| topic)), ",");
         let offsets = listed(deleted.iter().map(|(topic, index)| format!("{topic}-{index}")), ",");
-        admin!(
-            Some(actor),
+        log_change!(
+            author,
             "Offsets deleted",
             group,
             topics,

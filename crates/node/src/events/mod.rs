@@ -8,10 +8,48 @@ pub(crate) mod groups;
 pub(crate) mod partitions;
 pub(crate) mod transactions;
 
-/// Logs an administrative change. It takes an `Option<&Actor>`, the message, and fields as `tracing::info!` does.
+use crate::logging::audit::AuditLog;
+use ottla_decisions::controller::events::Actor;
+
+/// Who has made an administrative change, and the audit log that records it.
+pub struct Author {
+    /// `None` if the cluster has made the change by itself.
+    pub actor: Option<Actor>,
+    pub audit_log: AuditLog,
+}
+
+/// Records an administrative change in both logs. It takes an `&Author`, the message, and fields that are written as
+/// `name = value` or `name`.
 macro_rules! admin {
-    ($actor:expr, $message:expr, $($fields:tt)+) => {{
-        let actor: Option<&ottla_decisions::controller::events::Actor> = $actor;
+    ($author:expr, $message:expr, $($fields:tt)+) => {{
+        let author: &$crate::events::Author = $author;
+        $crate::events::audit_change!(author, $message, $($fields)+);
+        $crate::events::log_change!(author, $message, $($fields)+);
+    }};
+}
+
+/// Like `admin`, but only for the audit log. Use it for the details of a change that the normal log summarizes.
+macro_rules! audit_change {
+    ($author:expr, $message:expr, $($fields:tt)+) => {{
+        let author: &$crate::events::Author = $author;
+        let actor = author.actor.as_ref();
+        $crate::logging::audit::audit!(
+            author.audit_log,
+            $crate::logging::audit::AuditEvent::Change,
+            action = $message,
+            principal = actor.map(|actor| actor.principal.as_str()),
+            address = actor.map(|actor| actor.address),
+            client_id = actor.map(|actor| actor.client_id.as_str()),
+            $($fields)+
+        )
+    }};
+}
+
+/// Like `admin`, but only for the normal log.
+macro_rules! log_change {
+    ($author:expr, $message:expr, $($fields:tt)+) => {{
+        let author: &$crate::events::Author = $author;
+        let actor = author.actor.as_ref();
         ottla_system::standard_error::caused_by(actor.map(|actor| (&actor.principal, actor.address)), || {
             tracing::info!(
                 target: $crate::logging::ADMIN,
@@ -25,7 +63,7 @@ macro_rules! admin {
         })
     }};
 }
-pub(crate) use admin;
+pub(crate) use {admin, audit_change, log_change};
 
 /// Names the first few items, and counts the rest.
 fn listed(items: impl IntoIterator<Item: std::fmt::Display>, separator: &str) -> String {

@@ -1,8 +1,8 @@
 //! Logs the same change of any number of partitions: a few one by one, and many as a summary with the details at DEBUG.
 
-use crate::events::admin;
+use crate::events::{Author, audit_change, log_change};
 use crate::logging::{RECOVERY, STATE};
-use ottla_decisions::controller::events::{Actor, Transition};
+use ottla_decisions::controller::events::Transition;
 use ottla_system::standard_error::caused_by;
 use ottla_types::{NodeId, Offset};
 use std::collections::BTreeSet;
@@ -22,8 +22,8 @@ pub enum Kind<'a> {
     Recovery(&'a str),
     /// It costs availability or records, for this reason.
     Harmful(&'a str),
-    /// An administrative change, if the client is known.
-    Admin(Option<&'a Actor>),
+    /// An administrative change.
+    Admin(&'a Author),
 }
 
 /// A value that a partition has before or after a change.
@@ -59,6 +59,18 @@ struct Fields {
 }
 
 pub fn log<T: Value>(message: &str, kind: Kind<'_>, transitions: &[Transition<T>]) {
+    if let Kind::Admin(author) = kind {
+        for one in transitions {
+            audit_change!(
+                author,
+                message,
+                topic = one.topic.as_str(),
+                partition = one.partition,
+                from = one.from.text(),
+                to = one.to.text()
+            );
+        }
+    }
     if transitions.len() <= MAX_SINGLE_LINES {
         return transitions.iter().for_each(|one| write(message, kind, single(one)));
     }
@@ -128,6 +140,6 @@ fn write(message: &str, kind: Kind<'_>, fields: Fields) {
         Kind::Harmful(reason) => {
             warn!(target: STATE, topic, partition, from, to, topics, partitions, reason, first, "{message}");
         }
-        Kind::Admin(actor) => admin!(actor, message, topic, partition, from, to, topics, partitions, first),
+        Kind::Admin(author) => log_change!(author, message, topic, partition, from, to, topics, partitions, first),
     });
 }

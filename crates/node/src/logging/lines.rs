@@ -124,7 +124,7 @@ impl Visit for Fields<'_> {
     }
 }
 
-fn shortened(text: &str, max: usize) -> String {
+pub(super) fn shortened(text: &str, max: usize) -> String {
     if text.len() <= max {
         return text.to_owned();
     }

@@ -209,6 +209,15 @@ async fn metrics(node: Arc<MonitoredNode>) -> Response {
         requests::write_errors(&node.services.request_log, &mut exposition);
         clients::write(&process.client_metrics, process.clock.uptime(), &mut exposition);
         process::write(node.idle_share(), node.started, &mut exposition);
+        if let Some(lost) = process.audit_log.lost_entries() {
+            let about = "Entries that could not be written to the audit log.";
+            exposition.single(
+                "ottla_audit_log_lost_entries_total",
+                exposition::Kind::Counter,
+                about,
+                lost,
+            );
+        }
         let about = "Metrics that lack series because of ottla.metrics.max.partition.series or a size limit.";
         exposition.single(
             "ottla_metrics_truncated",

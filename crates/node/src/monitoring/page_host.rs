@@ -1,15 +1,18 @@
 //! The node's side of the web page. The page itself is in `crates/page`.
 
+use crate::logging::audit::{AuditEvent, audit};
 use crate::registry_host::HostedRegistry;
 use crate::services::Services;
 use crate::session::users;
-use ottla_client::hosting::page::{Node, ViewedRegistry};
+use ottla_client::hosting::page::{Node, ViewedRegistry, WebUiChange};
 use ottla_config::BrokerConfig;
+use ottla_config::broker::HTTP_NAME;
 use ottla_decisions::auth::authorizer::{Authorizer, Requester};
 use ottla_decisions::auth::sasl::Mechanism;
 use ottla_decisions::metadata::Image;
 use ottla_types::NodeId;
 use ottla_types::clock::Clock;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -62,5 +65,28 @@ impl Node for PageHost {
         hosted
             .admits(listener, user)
             .then(|| (hosted.registry.clone(), hosted.caller(requester.clone())))
+    }
+
+    fn audit_login(&self, user: &str, address: IpAddr, has_succeeded: bool) {
+        audit!(
+            self.services.process.audit_log,
+            AuditEvent::of_authentication(has_succeeded),
+            principal = has_succeeded.then(|| format!("User:{user}")),
+            user,
+            address,
+            listener = HTTP_NAME
+        );
+    }
+
+    fn audit_change(&self, change: &WebUiChange<'_>) {
+        audit!(
+            self.services.process.audit_log,
+            AuditEvent::Change,
+            action = format!("Web UI: {}", change.action),
+            principal = change.principal,
+            address = change.address,
+            topic = change.topic,
+            group = change.group
+        );
     }
 }

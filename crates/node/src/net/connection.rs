@@ -252,8 +252,8 @@ impl Connection {
             None => self.place.timeout(LOGIN),
         };
         let deadline = Instant::now() + time_limit;
-        let (users, fresh_id) = (&self.services.security.users, self.services.process.fresh_id);
-        let mut authentication = Authentication::new(users, fresh_id, &self.peer, before);
+        let (users, process) = (&self.services.security.users, &self.services.process);
+        let mut authentication = Authentication::new(users, &process.audit_log, process.fresh_id, &self.peer, before);
         loop {
             let next = async {
                 match first.take() {

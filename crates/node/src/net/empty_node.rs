@@ -1,5 +1,6 @@
 //! The controller's listener of a node that has no cluster yet. It only tells the other nodes that this one is empty.
 
+use crate::logging::audit::AuditLog;
 use crate::session::authentication::{Authentication, LoginStep};
 use crate::session::outcome::{Outcome, encoded};
 use crate::session::peer::Peer;
@@ -35,6 +36,7 @@ pub struct EmptyNode {
     pub tls: Option<Arc<Secured>>,
     /// `None` without SASL.
     pub users: Option<UserSources>,
+    pub audit_log: AuditLog,
     pub fresh_id: fn() -> Uuid,
     pub answer: DescribeClusterResponse,
 }
@@ -69,7 +71,7 @@ impl EmptyNode {
         let mut buffer = BytesMut::new();
         if let Some(users) = &self.users {
             let peer = Arc::new(Peer::new(address, self.listener.clone(), true));
-            let mut login = Authentication::new(users, self.fresh_id, &peer, None);
+            let mut login = Authentication::new(users, &self.audit_log, self.fresh_id, &peer, None);
             loop {
                 let frame = next_frame(&stream, &mut buffer).await?;
                 match login

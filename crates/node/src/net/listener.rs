@@ -5,6 +5,7 @@
 //! accepted, and clients wait in the kernel's queue, unless other brokers may be among them (`overflow.rs`). The socket
 //! stays open in any case, because other nodes take a refused connection for the end of this process.
 
+use crate::logging::audit::{AuditEvent, audit};
 use crate::net::budget::{Budget, DefaultBudgets};
 use crate::net::buffers::Buffers;
 use crate::net::connection::{Connection, Limits};
@@ -232,6 +233,7 @@ async fn enter(
         // then.
         if !listener.authenticates {
             peer.authenticated(&secured.principal(shown)?);
+            audit_handshake(services, peer, None);
         }
         Ok(stream)
     };
@@ -250,6 +252,7 @@ async fn enter(
         let gone = gone.contains(&error.kind());
         if !gone {
             services.security.logins.count(&listener.name, Outcome::Failed);
+            audit_handshake(services, peer, Some(error));
         }
         if !gone && listener.refused.should_log(peer.address.ip(), error.to_string()) {
             warn!(peer = %peer.address, listener = %peer.listener, "closing: the TLS handshake failed: {error}")
@@ -258,6 +261,18 @@ async fn enter(
         }
     };
     entered.inspect_err(refused).ok()
+}
+
+fn audit_handshake(services: &Services, peer: &Peer, error: Option<&io::Error>) {
+    audit!(
+        services.process.audit_log,
+        AuditEvent::of_authentication(error.is_none()),
+        principal = error.is_none().then(|| peer.principal.to_string()),
+        address = peer.address.ip(),
+        listener = &*peer.listener,
+        mechanism = "TLS",
+        reason = error.map(io::Error::to_string)
+    );
 }
 
 /// Maximum number of refusals that are logged within `SILENCE`, because strangers can cause any number of them.

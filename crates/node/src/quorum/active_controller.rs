@@ -116,7 +116,7 @@ impl Term {
         let (committed, watching) = watch::channel(*shared.committed.borrow());
         let mut permit = shared.controller_slot.permit().await;
         let own = shared.clone();
-        let events = Arc::<PendingEvents>::default();
+        let events = Arc::new(PendingEvents::new(shared.audit_log.clone()));
         let pending = events.clone();
         let activate = move || -> Result<(), StoreError> {
             let replay = own.store.committed();

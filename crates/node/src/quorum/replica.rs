@@ -4,6 +4,7 @@
 //! runs. Any task can pass an event to the state machine (`Shared::step`). Its actions go to two tasks:
 //! `raft_writer.rs` for the files, and `raft_network.rs` for the network and the timer.
 
+use crate::logging::audit::AuditLog;
 use crate::quorum::active_controller::{ControllerSlot, Stopped};
 use crate::quorum::fast_failover;
 use crate::quorum::leader::Leader;
@@ -74,6 +75,7 @@ pub(super) struct Shared {
     pub clock: SharedClock,
     pub config: BrokerConfig,
     pub identity: Identity,
+    pub audit_log: AuditLog,
     pub core: Mutex<Core>,
     /// The state machine limits how many actions can wait in these two queues.
     ordered_actions: mpsc::UnboundedSender<OrderedAction>,
@@ -149,7 +151,13 @@ fn now(clock: &SharedClock) -> Now {
 
 impl Quorum {
     /// Joins the quorum. Must be called within a tokio runtime.
-    pub fn start(opened: Opened, identity: Identity, config: &BrokerConfig, clock: SharedClock) -> Quorum {
+    pub fn start(
+        opened: Opened,
+        identity: Identity,
+        config: &BrokerConfig,
+        clock: SharedClock,
+        audit_log: AuditLog,
+    ) -> Quorum {
         opened.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         let seed = identity.seed.first_chunk().copied().map_or(0, u64::from_be_bytes);
         let settings = settings(config, &identity);
@@ -170,6 +178,7 @@ impl Quorum {
             config: config.clone(),
             controller_slot: ControllerSlot::new(identity.seed),
             identity,
+            audit_log,
             core: Mutex::new(core),
             ordered_actions,
             outgoing,

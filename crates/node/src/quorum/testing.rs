@@ -110,7 +110,13 @@ impl Folder {
 
     pub async fn start_as(&self, identity: Identity, given: &[(&str, &str)]) -> Quorum {
         let clock = Arc::new(ManualClock::at(1_000));
-        let quorum = Quorum::start(self.open(given).unwrap(), identity, &config(given), clock);
+        let quorum = Quorum::start(
+            self.open(given).unwrap(),
+            identity,
+            &config(given),
+            clock,
+            Default::default(),
+        );
         let handle = quorum.handle();
         handle.leader().wait_for(Option::is_some).await.unwrap();
         handle.submit(|_, _| Outcome::reply(())).await.unwrap();

@@ -3,6 +3,7 @@
 //! HTTP Basic stands in for PLAIN and SCRAM, and a bearer token for OAUTHBEARER. As in Kafka, a client certificate
 //! names the user only if the listener has no SASL.
 
+use crate::logging::audit::{AuditEvent, audit};
 use crate::services::Services;
 use crate::session::users;
 use crate::session::users::UserDirectory;
@@ -25,6 +26,7 @@ const SCRAM: [Mechanism; 2] = [
     Mechanism::Scram(scram::Mechanism::Sha256),
     Mechanism::Scram(scram::Mechanism::Sha512),
 ];
+const ANONYMOUS: &str = "ANONYMOUS";
 const MAX_VERIFIED: usize = 10_000;
 
 /// The content of the header `Authorization`.
@@ -77,8 +79,26 @@ impl Authenticator {
 
     /// The error is the message for status 401.
     pub async fn user_of(&self, request: &Request) -> Result<String, &'static str> {
+        let user = self.authenticate(request).await;
+        // Anonymous clients have not tried to authenticate.
+        if !user.as_ref().is_ok_and(|user| user == ANONYMOUS) {
+            let claimed = || Some(Credentials::of(request)?.claimed_user().to_owned());
+            audit!(
+                self.services.process.audit_log,
+                AuditEvent::of_authentication(user.is_ok()),
+                principal = user.as_ref().ok().map(|user| format!("User:{user}")),
+                user = claimed().filter(|user| !user.is_empty()),
+                address = request.peer,
+                listener = LISTENER_NAME,
+                reason = user.as_ref().err()
+            );
+        }
+        user
+    }
+
+    async fn authenticate(&self, request: &Request) -> Result<String, &'static str> {
         let config = self.services.metadata.config();
-        let by_certificate = || Ok(request.certified_user.clone().unwrap_or_else(|| "ANONYMOUS".into()));
+        let by_certificate = || Ok(request.certified_user.clone().unwrap_or_else(|| ANONYMOUS.into()));
         match config.registry_login() {
             Err(_) => Err("The listener whose users the registry shares is gone"),
             Ok(RegistryLogin::Off) => by_certificate(),

@@ -4,14 +4,16 @@
 mod brokers;
 mod login;
 
+use crate::events::{Author, admin};
 use crate::registry_host::brokers::Brokers;
 use crate::registry_host::login::Authenticator;
 use crate::services::Services;
 use crate::session::access::Access;
-use ottla_client::hosting::{Caller, Registry, RegistryFactory};
-use ottla_config::registry::{LISTENER_NAME, RegistryLogin};
+use ottla_client::hosting::{Caller, Registry, RegistryChange, RegistryFactory};
+use ottla_config::registry::{CLIENT_ID, LISTENER_NAME, RegistryLogin};
 use ottla_decisions::auth::authorizer::Requester;
 use ottla_decisions::auth::resource::{Operation, Resource};
+use ottla_decisions::controller::events::Actor;
 use ottla_http::server as http_server;
 use ottla_http::server::{Handler, Limits, Options, Request, Response, ResponseFuture, Server};
 use ottla_security::tls;
@@ -102,8 +104,19 @@ impl HostedRegistry {
         let metadata = &self.services.metadata;
         let is_open = matches!(metadata.config().registry_login(), Ok(RegistryLogin::Off));
         let authorizer = self.services.security.authorizer.as_ref().filter(|_| !is_open);
-        let access = |authorizer| Access::of_requester(authorizer, metadata.image(), requester, "SchemaRegistry");
-        Arc::new(AclCaller(authorizer.map(access)))
+        let audit_log = self.services.process.audit_log.clone();
+        let actor = Some(Actor {
+            principal: requester.principal.clone(),
+            address: requester.host,
+            client_id: CLIENT_ID.into(),
+        });
+        let access = authorizer.map(|authorizer| {
+            Access::of_requester(authorizer, metadata.image(), requester, "SchemaRegistry").audited(&audit_log, None)
+        });
+        Arc::new(AclCaller {
+            access,
+            author: Author { actor, audit_log },
+        })
     }
 }
 
@@ -142,17 +155,32 @@ impl Handler for RestApi {
     }
 }
 
-/// `None` if ACLs do not apply.
-struct AclCaller(Option<Access>);
+struct AclCaller {
+    /// `None` if ACLs do not apply.
+    access: Option<Access>,
+    author: Author,
+}
 
 impl Caller for AclCaller {
     fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.0.as_ref().is_none_or(|access| access.uses(operation, resource))
+        let access = self.access.as_ref();
+        access.is_none_or(|access| access.uses(operation, resource))
     }
 
     fn would_allow(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.0
-            .as_ref()
-            .is_none_or(|access| access.would_allow(operation, resource))
+        let access = self.access.as_ref();
+        access.is_none_or(|access| access.would_allow(operation, resource))
+    }
+
+    fn log_change(&self, change: &RegistryChange, is_confirmed: bool) {
+        admin!(
+            &self.author,
+            change.action,
+            subject = change.subject.as_deref(),
+            version = change.version,
+            schema_id = change.schema_id,
+            to = change.to.as_deref(),
+            unconfirmed = (!is_confirmed).then_some(true)
+        );
     }
 }

@@ -16,6 +16,7 @@ pub use metadata::Metadata;
 pub use partitions::Partitions;
 
 use crate::broker_pool::BrokerPool;
+use crate::logging::audit::AuditLog;
 use crate::reset_memory::ResetMemory;
 use crate::session::connections::OpenConnections;
 use crate::session::logins::Logins;
@@ -56,6 +57,7 @@ pub struct Process {
     /// Returns a new random id.
     pub fresh_id: fn() -> Uuid,
     pub loggers: Arc<dyn Loggers + Send + Sync>,
+    pub audit_log: AuditLog,
     /// `None` if there is no HTTP listener that could report them.
     pub request_times: Option<RequestTimes>,
     pub warnings: RecentWarnings,

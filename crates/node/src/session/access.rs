@@ -6,9 +6,11 @@
 //! A request is judged by the ACLs of one metadata image, so all its checks agree with each other. Handlers use
 //! `Context::allows` for a resource that the client has named, and `Context::would_allow` to filter a list.
 
+use crate::logging::audit::{AuditEvent, AuditLog, audit};
 use crate::quorum::observer::Published;
 use crate::session::context::Context;
 use crate::session::peer::Peer;
+use compact_str::CompactString;
 use ottla_decisions::auth::authorizer::{Authorizer, Permissions, Requester};
 use ottla_decisions::auth::resource::{Operation, Resource, ResourceType};
 use ottla_decisions::controller::{Action, Rights};
@@ -27,6 +29,9 @@ pub struct Access {
     api: &'static str,
     /// Number of refusals for this request.
     denied: AtomicUsize,
+    audit_log: AuditLog,
+    /// Only set if the audit log is on.
+    client_id: Option<CompactString>,
 }
 
 /// Maximum number of refusals that are logged for one request; the rest is only counted. A request may name a hundred
@@ -83,7 +88,17 @@ impl Access {
             requester,
             api,
             denied: AtomicUsize::new(0),
+            audit_log: AuditLog::default(),
+            client_id: None,
         }
+    }
+
+    /// Records each denied operation of this request in the audit log.
+    pub fn audited(mut self, audit_log: &AuditLog, client_id: Option<&CompactString>) -> Access {
+        if audit_log.is_enabled() {
+            (self.audit_log, self.client_id) = (audit_log.clone(), client_id.cloned());
+        }
+        self
     }
 
     /// Applies the ACLs, and logs the result in the format of Kafka's authorizer. `times` is how often the request
@@ -105,6 +120,19 @@ impl Access {
                 self.api,
             )
         };
+        if !allows && asked == AccessKind::Use {
+            audit!(
+                self.audit_log,
+                AuditEvent::AccessDenied,
+                principal = self.requester.principal,
+                address = self.requester.host,
+                client_id = self.client_id.as_deref(),
+                api = self.api,
+                operation = operation.to_string(),
+                resource_type = resource.kind().audit_name(),
+                resource = resource.name()
+            );
+        }
         match (allows, asked) {
             (false, AccessKind::Use) if self.denied.fetch_add(1, Ordering::Relaxed) >= MAX_LOGGED => {
                 debug!("{}", line())
@@ -143,13 +171,8 @@ impl Context {
         if image.acls().is_same(access.image.acls()) {
             return None;
         }
-        let access = Access {
-            authorizer: access.authorizer.clone(),
-            image,
-            requester: access.requester.clone(),
-            api: access.api,
-            denied: AtomicUsize::new(0),
-        };
+        let access = Access::of_requester(&access.authorizer, image, access.requester.clone(), access.api)
+            .audited(&access.audit_log, access.client_id.as_ref());
         Some(Context {
             access: Some(Arc::new(access)),
             ..self.clone()

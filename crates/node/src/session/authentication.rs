@@ -8,6 +8,7 @@
 //! A session expires with its credentials or after `connections.max.reauth.ms`. Before that, the client may log in
 //! again on the same connection, with the same mechanism and the same principal.
 
+use crate::logging::audit::{AuditEvent, AuditLog, audit};
 use crate::session::outcome::{Outcome, encoded};
 use crate::session::peer::Peer;
 use crate::session::users::{UserDirectory, UserSources, mechanisms};
@@ -95,6 +96,7 @@ enum Expected {
 /// A login in progress.
 pub struct Authentication<'a> {
     users: &'a UserSources,
+    audit_log: &'a AuditLog,
     /// Returns a new random id, for nonces.
     fresh_id: fn() -> Uuid,
     peer: Arc<Peer>,
@@ -108,9 +110,16 @@ pub struct Authentication<'a> {
 
 impl<'a> Authentication<'a> {
     /// Begins a login. `before` is the current session if this is a re-authentication.
-    pub fn new(users: &'a UserSources, fresh_id: fn() -> Uuid, peer: &Arc<Peer>, before: Option<Session>) -> Self {
+    pub fn new(
+        users: &'a UserSources,
+        audit_log: &'a AuditLog,
+        fresh_id: fn() -> Uuid,
+        peer: &Arc<Peer>,
+        before: Option<Session>,
+    ) -> Self {
         Authentication {
             users,
+            audit_log,
             fresh_id,
             peer: peer.clone(),
             expected: Expected::VersionsOrMechanism,
@@ -122,6 +131,40 @@ impl<'a> Authentication<'a> {
 
     /// Handles the next frame of the client. `dispatch` handles it if it is an ApiVersions request.
     pub async fn handle_frame<F: Future<Output = Outcome>>(
+        &mut self,
+        frame: Bytes,
+        dispatch: impl FnOnce(Bytes) -> F,
+    ) -> LoginStep {
+        let step = self.step(frame, dispatch).await;
+        match &step {
+            LoginStep::Answer(_) => {}
+            LoginStep::Enters(_, session) => self.audit(Ok(&session.peer.principal)),
+            LoginStep::Refused(_, reason) | LoginStep::Leaves(reason) => self.audit(Err(reason)),
+        }
+        step
+    }
+
+    fn audit(&self, outcome: Result<&Principal, &str>) {
+        let mechanism = match self.expected {
+            Expected::Tokens { mechanism, .. } => Some(mechanism.name()),
+            Expected::VersionsOrMechanism | Expected::Mechanism => None,
+        };
+        audit!(
+            self.audit_log,
+            AuditEvent::of_authentication(outcome.is_ok()),
+            principal = outcome.ok().map(Principal::to_string),
+            user = Some(&self.claimed).filter(|user| !user.is_empty()),
+            address = self.peer.address.ip(),
+            client_id = self.client_id.as_deref(),
+            listener = &*self.peer.listener,
+            mechanism,
+            delegation_token = outcome.is_ok_and(|principal| principal.by_token).then_some(true),
+            reauthentication = self.before.is_some().then_some(true),
+            reason = outcome.err()
+        );
+    }
+
+    async fn step<F: Future<Output = Outcome>>(
         &mut self,
         frame: Bytes,
         dispatch: impl FnOnce(Bytes) -> F,

@@ -3,6 +3,7 @@
 //! `api/mod.rs` creates a `Context` for each request and passes it to the handler. Its methods for ACLs are in
 //! `access.rs`, and those for quotas in `throttle.rs`. `request_log.rs` has those for the log.
 
+use crate::events::Author;
 use crate::session::access::Access;
 use crate::session::peer::Peer;
 use crate::session::request_log::Report;
@@ -37,6 +38,14 @@ impl Context {
             principal: self.peer.principal.to_string(),
             address: self.peer.address.ip(),
             client_id: self.client_id.clone().unwrap_or_default(),
+        }
+    }
+
+    /// The client of this request, as the author of an administrative change.
+    pub fn author(&self) -> Author {
+        Author {
+            actor: Some(self.actor()),
+            audit_log: self.report.audit_log().clone(),
         }
     }
 

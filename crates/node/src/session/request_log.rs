@@ -4,6 +4,7 @@
 //! each client. Lines contain only what `Mention` has, so they have no records and no credentials.
 
 use crate::logging::REQUESTS;
+use crate::logging::audit::AuditLog;
 use crate::quorum::observer::Published;
 use crate::session::context::Context;
 use crate::session::recent_warnings::RecentWarnings;
@@ -64,6 +65,8 @@ pub struct RequestLog {
     /// How often responses had an error, by API key and error code.
     errors: Mutex<BTreeMap<(i16, i16), u64>>,
     logged_errors: RecentWarnings,
+    /// Handlers reach it through their `Report`, so that a request needs no further shared pointer.
+    audit_log: AuditLog,
     published: Arc<Published>,
     /// Returns the name of an API key.
     name_of: fn(i16) -> &'static str,
@@ -112,12 +115,18 @@ struct Errors {
 }
 
 impl RequestLog {
-    pub fn new(config: &BrokerConfig, published: Arc<Published>, name_of: fn(i16) -> &'static str) -> RequestLog {
+    pub fn new(
+        config: &BrokerConfig,
+        audit_log: AuditLog,
+        published: Arc<Published>,
+        name_of: fn(i16) -> &'static str,
+    ) -> RequestLog {
         let log = RequestLog {
             is_enabled: AtomicBool::new(false),
             filter: ArcSwap::default(),
             errors: Mutex::default(),
             logged_errors: RecentWarnings::with_max_per_source(MAX_FAILURES_PER_MINUTE),
+            audit_log,
             published,
             name_of,
         };
@@ -172,6 +181,10 @@ impl RequestLog {
 }
 
 impl Report {
+    pub fn audit_log(&self) -> &AuditLog {
+        &self.log.audit_log
+    }
+
     pub fn is_timed(&self) -> bool {
         self.details.is_some()
     }

@@ -61,7 +61,7 @@ impl Outcome {
 /// A request. It is decided again if the state has changed before its records could be appended.
 pub struct RestRequest {
     request: Request,
-    caller: Arc<dyn Caller>,
+    pub caller: Arc<dyn Caller>,
     limits: RegistryLimits,
     pub memo: Memo,
 }

@@ -3,6 +3,7 @@
 //! The request names what to give up, which may be nothing. The response has what was at stake before. Such a request
 //! never moves the log start offset, so it is also allowed for compacted and internal topics.
 
+use crate::events::{Author, admin};
 use crate::replication::loss::Loss;
 use crate::replication::partition::Partition;
 use crate::services::Partitions;
@@ -41,7 +42,8 @@ pub async fn handle(
             let loss = match asked.ottla_accepted_loss {
                 Some(accepted) if is_single && accepted.damaged.len() <= MAX_RANGES => {
                     let found = find(cx, image, partitions, &topic.name, asked.partition_index);
-                    let accepting = spawn_blocking(move || found.and_then(|partition| accept(&partition, &accepted)));
+                    let author = cx.author();
+                    let accepting = spawn_blocking(move || accept(&*found?, &accepted, &author));
                     accepting.await.unwrap_or(Err(ErrorCode::UnknownServerError))
                 }
                 _ => Err(ErrorCode::InvalidRequest),
@@ -75,14 +77,23 @@ fn find(
     partitions.replicas.find(image, id, index)
 }
 
-fn accept(partition: &Partition, accepted: &AcceptedLoss) -> Result<Loss, ErrorCode> {
+fn accept(partition: &Partition, accepted: &AcceptedLoss, author: &Author) -> Result<Loss, ErrorCode> {
     let loss = partition.loss_at_stake()?;
     let damaged = accepted.damaged.iter().map(|range| range.start..range.end);
     let damaged = Vec::from_iter(damaged.filter(|range| range.start >= 0 && !range.is_empty()));
     // While the administrator was deciding, a leader that lacks other records may have been elected.
     let lost_end = loss.lost_end == Some(accepted.lost_end_from..accepted.lost_end_until);
     if lost_end || !damaged.is_empty() {
+        let ranges = damaged.iter().chain(loss.lost_end.iter().filter(|_| lost_end));
+        let offsets = Vec::from_iter(ranges.map(|range| format!("{range:?}"))).join(",");
         partition.accept_loss(damaged, lost_end)?;
+        admin!(
+            author,
+            "Loss of records accepted",
+            topic = partition.topic.as_str(),
+            partition = partition.index,
+            offsets
+        );
     }
     Ok(loss)
 }

@@ -7,6 +7,7 @@ mod lists;
 
 use super::*;
 use crate::model::records::Encoded;
+use ottla_client::hosting::RegistryChange;
 use ottla_decisions::auth::resource::{Operation, Resource};
 
 /// A registry without a broker.
@@ -33,6 +34,8 @@ impl Caller for Rights {
     fn would_allow(&self, operation: Operation, resource: Resource<'_>) -> bool {
         self.allows(operation, resource)
     }
+
+    fn log_change(&self, _: &RegistryChange, _: bool) {}
 }
 
 impl World {
