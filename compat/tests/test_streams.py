@@ -3,9 +3,11 @@
 import re
 
 import pytest
+import requests
 
 from harness import KAFKA, Node, Process, wait_for_value, wait_until
 from harness.settings import SHORT_GROUP_SESSIONS, with_minimum, write_properties
+from support.drivers import controlled_node
 from support.groups import wait_until_settled
 from support.handover import SETTINGS, hand_over
 from support.outputs import rows
@@ -70,6 +72,35 @@ def test_word_counts_keep_their_guarantee_through_kills(node, guarantee, protoco
             text.write_and_verify()
             wait_for_value(lambda: active_tasks(node), [2] * 4)
     assert (first.finish(), second.finish()) == (0, 0)
+
+
+def test_a_commit_after_the_transaction_timeout_does_not_kill_the_application(enter, tmp_path):
+    def transaction_states():
+        return {row.transaction_state for row in node.call("ListTransactions", 1).transaction_states}
+
+    def wait_until_running():
+        while (state := program.next_result()) != "RUNNING":
+            assert state == "REBALANCING"
+
+    node = enter(controlled_node(settings=SHORT_GROUP_SESSIONS))
+    faults = node.wait_for_log(r"The test controls are at (\S+)")[1] + "/faults"
+    for topic in "text", "counts":
+        node.create_topic(topic)
+    arguments = node.bootstrap, "only", tmp_path, "exactly_once_v2", "classic"
+    program = enter(KAFKA.program("WordCount", *arguments, apps=True))
+    wait_until_running()
+
+    # The commit arrives only when the coordinator has aborted its transaction.
+    rule = {"match": {"api": "EndTxn"}, "do": {"hold": True}, "times": 1}
+    rule_id = requests.post(faults, json=rule).json()["id"]
+    text = Text(node, "text", "counts")
+    text.write()
+    wait_until(lambda: "CompleteAbort" in transaction_states(), "the transaction has timed out")
+    requests.delete(f"{faults}/{rule_id}", headers={"Content-Type": "application/json"}).raise_for_status()
+
+    wait_until_running()
+    text.write_and_verify()
+    assert program.finish() == 0
 
 
 def test_the_demo_of_kafkas_documentation_counts_with_rocksdb(node, tmp_path):

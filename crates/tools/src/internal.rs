@@ -59,7 +59,12 @@ pub fn read(topic: Topic, key: &[u8], value: Option<&[u8]>) -> Result<Internal, 
             let declared = find("Value").filter(|declared| declared.knows(version));
             let declared = declared.ok_or_else(|| format!("Unknown version {version} of the value"))?;
             let json = declared.json(value, version);
-            Some((version, json.map_err(|error| broken("value", version, error))?))
+            let mut json = json.map_err(|error| broken("value", version, error))?;
+            // The output must be that of Kafka 4.3 and 4.4, which do not know this tagged field (KAFKA-20357).
+            if let (Topic::Transactions, Json::Object(fields)) = (topic, &mut json) {
+                fields.retain(|(name, _)| name != "lastProducerEpoch");
+            }
+            Some((version, json))
         }
     };
     Ok(Internal::Known { kind, key, value })

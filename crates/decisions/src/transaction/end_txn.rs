@@ -40,6 +40,11 @@ impl Transactions {
                 let written = context.write(&end.transactional_id, known, false);
                 return written.map_or_else(Reply::Refused, |()| Reply::Producer(producer));
             }
+            // The transaction may only look empty, because a power failure has erased its start. Its records would get
+            // no commit marker.
+            Ok(EndTxnAction::Prepare) if end.commit && self.may_have_lost_start(context, known) => {
+                return Reply::Refused(ErrorCode::InvalidTxnState);
+            }
             Ok(EndTxnAction::Prepare) => {}
             Err(error) => return Reply::Refused(error),
         }
@@ -54,6 +59,11 @@ impl Transactions {
             Ok(()) => Reply::Producer(next_producer),
             Err(error) => Reply::Refused(error),
         }
+    }
+
+    /// Returns true if partitions may have an open transaction of this producer that the coordinator does not know.
+    fn may_have_lost_start(&self, context: &CommandContext<'_>, known: &Transaction) -> bool {
+        known.state != TransactionStatus::Ongoing && self.without_lost_epochs(context, known).is_some()
     }
 
     /// Aborts a transaction without a request from its producer, and fences the producer.
@@ -196,11 +206,13 @@ fn check_with_own_epoch(known: &Transaction, end: &End) -> Result<EndTxnAction, 
     }
     match (known.state, end.commit) {
         (TransactionStatus::Ongoing, _) => Ok(EndTxnAction::Prepare),
-        (TransactionStatus::CompleteCommit, true) | (TransactionStatus::CompleteAbort, false) if is_late => {
-            Ok(EndTxnAction::Done)
-        }
-        // Aborting an empty transaction also gives the producer a new epoch.
-        (_, false) if !is_late => Ok(EndTxnAction::Prepare),
+        // An empty transaction ends like any other, through the log. A replaced coordinator does not know the
+        // partitions that were added on its successor. Its write fails, so the client finds the new one (KAFKA-21181).
+        _ if !is_late => Ok(EndTxnAction::Prepare),
+        (TransactionStatus::CompleteCommit, true) | (TransactionStatus::CompleteAbort, false) => Ok(EndTxnAction::Done),
+        // The coordinator has aborted the transaction, usually after its timeout. Kafka Streams recovers from this
+        // error, but not from INVALID_TXN_STATE (KAFKA-20785).
+        (TransactionStatus::CompleteAbort, true) => Err(ErrorCode::ProducerFenced),
         _ => Err(ErrorCode::InvalidTxnState),
     }
 }

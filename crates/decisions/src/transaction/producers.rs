@@ -67,7 +67,11 @@ impl Transactions {
 
     /// Skips the epochs that partitions may know although this coordinator has lost them. `None` if there are none, or
     /// if too little is known about them.
-    fn without_lost_epochs(&self, context: &CommandContext<'_>, known: &Transaction) -> Option<Transaction> {
+    pub(in crate::transaction) fn without_lost_epochs(
+        &self,
+        context: &CommandContext<'_>,
+        known: &Transaction,
+    ) -> Option<Transaction> {
         let left_open = self.left_open.get(&known.producer.id);
         match left_open.filter(|epoch| **epoch >= known.producer.epoch) {
             Some(epoch) => Some(known.beyond(*epoch)),

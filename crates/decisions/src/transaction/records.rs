@@ -5,7 +5,7 @@
 
 use crate::machine::Written;
 use crate::transaction::state::TransactionStatus;
-use crate::transaction::transaction::{NO_EPOCH, Partitions, Producer, Transaction};
+use crate::transaction::transaction::{Partitions, Producer, Transaction};
 use bytes::Bytes;
 use compact_str::CompactString;
 use ottla_messages::Message;
@@ -77,6 +77,7 @@ fn value_of(transaction: &Transaction) -> TransactionLogValue {
         producer_id: transaction.producer.id,
         previous_producer_id: transaction.previous_producer_id,
         next_producer_id: transaction.next_producer_id,
+        last_producer_epoch: transaction.last_epoch,
         producer_epoch: transaction.producer.epoch,
         transaction_timeout_ms: transaction.timeout_ms,
         transaction_status: transaction.state.id(),
@@ -101,7 +102,7 @@ fn read(value: TransactionLogValue) -> Result<Transaction, DecodeError> {
         },
         previous_producer_id: value.previous_producer_id,
         next_producer_id: value.next_producer_id,
-        last_epoch: NO_EPOCH,
+        last_epoch: value.last_producer_epoch,
         timeout_ms: value.transaction_timeout_ms,
         state: TransactionStatus::from_id(value.transaction_status).ok_or(DecodeError::BadTag)?,
         partitions,

@@ -50,7 +50,8 @@ pub struct Transaction {
     pub previous_producer_id: ProducerId,
     /// Producer id for the next transaction, if the epochs of the current id are used up.
     pub next_producer_id: ProducerId,
-    /// The previous epoch, if its producer may have missed the response with the current one. Not written to the log.
+    /// The previous epoch, if its producer may have missed the response with the current one. Version 0 of the record
+    /// has no field for it.
     pub last_epoch: ProducerEpoch,
     /// How long a transaction may stay open, as the producer asked for with InitProducerId.
     pub timeout_ms: i32,

@@ -109,12 +109,12 @@ fn end_txn_responses_depend_on_state_epoch_and_transaction_version() {
     // Requests: abort and commit with the previous epoch, then abort and commit with the current epoch. The result is
     // the producer's next epoch.
     for (version, state, [old_abort, old_commit, abort, commit]) in [
-        (2, "Empty", [FENCED, FENCED, Ok(1), INVALID]),
+        (2, "Empty", [FENCED, FENCED, Ok(1), Ok(1)]),
         (2, "Ongoing", [FENCED, FENCED, Ok(1), Ok(1)]),
         (2, "PrepareCommit", [BUSY; 4]),
         (2, "PrepareAbort", [BUSY; 4]),
-        (2, "CompleteCommit", [INVALID, Ok(0), Ok(1), INVALID]),
-        (2, "CompleteAbort", [Ok(0), INVALID, Ok(1), INVALID]),
+        (2, "CompleteCommit", [INVALID, Ok(0), Ok(1), Ok(1)]),
+        (2, "CompleteAbort", [Ok(0), FENCED, Ok(1), Ok(1)]),
         (0, "Empty", [FENCED, FENCED, INVALID, INVALID]),
         (0, "Ongoing", [FENCED, FENCED, Ok(0), Ok(0)]),
         (0, "PrepareCommit", [FENCED, FENCED, BUSY, BUSY]),
@@ -146,6 +146,51 @@ fn end_txn_responses_depend_on_state_epoch_and_transaction_version() {
             assert_eq!(answer, expected, "version {version}, {state}, old {old}, commit {kind}");
         }
     }
+}
+
+#[test]
+fn a_commit_after_the_timeout_is_fenced() {
+    for version in [0, 2] {
+        let (mut driver, producer) = ongoing(version);
+        driver.sleep(2 * i64::from(TIMEOUT_MS));
+        driver.settle();
+        assert_eq!(driver.state("x"), "CompleteAbort");
+        assert_eq!(
+            driver.end("x", producer, COMMIT, version),
+            Err(ErrorCode::ProducerFenced)
+        );
+    }
+}
+
+/// A coordinator that was replaced sees the transaction as empty. It cannot commit the record, so it never answers.
+#[test]
+fn the_commit_of_an_empty_transaction_is_written_to_the_log() {
+    let mut driver = Driver::new();
+    let producer = driver.begin("x", None).unwrap();
+    assert_eq!(driver.end("x", producer, COMMIT, 2), Ok(after(producer, 1)));
+    driver.reload();
+    assert_eq!(driver.state("x"), "CompleteCommit");
+    assert_eq!(driver.end("x", producer, COMMIT, 2), Ok(after(producer, 1)));
+}
+
+#[test]
+fn a_transaction_that_a_power_failure_may_have_erased_is_not_committed() {
+    let mut driver = Driver::new();
+    let producer = driver.begin("x", None).unwrap();
+    driver.world.power_failed_at = Some(driver.world.now);
+    driver.reload();
+    assert_eq!(driver.end("x", producer, COMMIT, 2), Err(ErrorCode::InvalidTxnState));
+    assert_eq!(driver.end("x", producer, ABORT, 2), Ok(after(producer, 1)));
+}
+
+#[test]
+fn a_new_coordinator_recognizes_a_repeated_init_producer_id_request() {
+    let mut driver = Driver::new();
+    driver.world.image = with_transaction_version(2);
+    let first = driver.begin("x", None).unwrap();
+    let second = driver.begin("x", Some(first)).unwrap();
+    driver.reload();
+    assert_eq!(driver.begin("x", Some(first)), Ok(second));
 }
 
 #[test]
