@@ -166,6 +166,22 @@ def test_fenced_member_loses_its_partitions_and_reads_again(app, protocol):
     consumer.reads(*"abab")
 
 
+def test_static_member_survives_a_lost_join_response(app):
+    if app.driver.name != "java":
+        pytest.skip("only Java's consumer is known to repeat the join with its member id")
+    app.producer().do("send", app.name, "0:a", "1:b", gives="0 0")
+    # The first join creates the coordinator's topic, so that the lost response is that of a successful one.
+    first = app.consumer("consumer")
+    first.reads("a", "b")
+    first.do("close")
+    rule = app.rule("ConsumerGroupHeartbeat", disconnect="after")
+    consumer = app.client("consumer", "consumer", app.name, app.name, "read", settings={"group.instance.id": "one"})
+    app.hit(rule)
+    consumer.wait(lambda: consumer.events["record"] or consumer.events["error"])
+    assert consumer.events["error"] == []
+    consumer.reads("a", "b")
+
+
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
 def test_evicted_member_resumes_at_its_committed_offsets(app, protocol):
     producer, consumer = app.pair(protocol)

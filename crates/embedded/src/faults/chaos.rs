@@ -40,7 +40,7 @@ const FAULTS: &[(&str, &[Fault])] = &[
         &[EVICT, LOST_RESPONSE, EVICT, Fault::error(NotCoordinator)],
     ),
     ("Heartbeat", &[EVICT, Fault::error(NotCoordinator)]),
-    ("ConsumerGroupHeartbeat", &[LOADING, EVICT]),
+    ("ConsumerGroupHeartbeat", &[LOADING, EVICT, LOST_RESPONSE]),
     ("FindCoordinator", &[Fault::error(CoordinatorNotAvailable)]),
     ("JoinGroup", &[DELAY]),
     ("InitProducerId", &[LOADING]),

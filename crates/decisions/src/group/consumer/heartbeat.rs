@@ -171,6 +171,9 @@ impl ConsumerGroup {
             check_epoch(&member.standing, request)?;
             return Ok((member.clone(), None));
         }
+        if let Some(known) = self.membership.members.get(id) {
+            return Ok((returning(known, instance)?, None));
+        }
         // The previous member must have left before another one can take its instance id. Classic members are exempt,
         // because a static one stops without telling the coordinator.
         if let Some(known) = self.with_instance(instance)
@@ -182,22 +185,15 @@ impl ConsumerGroup {
         Ok(self.newcomer(id, instance))
     }
 
-    /// Returns the member that joins with an instance id, and the id of the previous member with that instance id,
-    /// which it replaces.
+    /// Returns the member that joins with an instance id and a new member id, and the id of the previous member with
+    /// that instance id, which it replaces.
     pub(super) fn newcomer(&self, id: &CompactString, instance: &str) -> (Member, Option<CompactString>) {
         let Some(known) = self.with_instance(instance) else {
-            let known = self.membership.members.get(id).cloned();
-            return (known.unwrap_or_else(|| Member::new(id.clone())), None);
-        };
-        let standing = CurrentAssignment {
-            epoch: JOIN,
-            previous_epoch: 0,
-            ..(*known.standing).clone()
+            return (Member::new(id.clone()), None);
         };
         let member = Member {
             id: id.clone(),
-            about: known.about.clone(),
-            standing: Arc::new(standing),
+            ..restarted(known)
         };
         (member, Some(known.id.clone()))
     }
@@ -316,6 +312,32 @@ impl ConsumerGroup {
             assignment: told.then(|| assignment(&now.assigned)),
             ..Default::default()
         }
+    }
+}
+
+/// Returns a known member that joins again with an instance id: it has missed the response to its join, was fenced, or
+/// has left temporarily. It keeps its partitions, as a dynamic member does (Kafka's #23542).
+fn returning(known: &Member, instance: &str) -> Result<Member, Refusal> {
+    let known_instance = known.about.instance_id.as_deref();
+    if known_instance != Some(instance) {
+        return Err(Refusal::other_instance(&known.id, instance, known_instance));
+    }
+    Ok(match known.epoch() {
+        LEAVE_FOR_NOW => restarted(known),
+        _ => known.clone(),
+    })
+}
+
+/// Returns a static member with its partitions, but with the epoch of a member that has just joined.
+fn restarted(known: &Member) -> Member {
+    let standing = CurrentAssignment {
+        epoch: JOIN,
+        previous_epoch: 0,
+        ..(*known.standing).clone()
+    };
+    Member {
+        standing: Arc::new(standing),
+        ..known.clone()
     }
 }
 

@@ -36,6 +36,18 @@ impl Refusal {
         Refusal::new(ErrorCode::UnreleasedInstanceId, message)
     }
 
+    /// A member joins with an instance id, but its member id already has another one, or none.
+    pub fn other_instance(member: &str, instance: &str, known_instance: Option<&str>) -> Refusal {
+        let owner = match known_instance {
+            Some(known) => format!("a static member with instance id {known}"),
+            None => "a dynamic member".to_owned(),
+        };
+        let message = format!(
+            "Member {member} with instance id {instance} cannot join the group because the member id is already used by {owner}."
+        );
+        Refusal::new(ErrorCode::InvalidRequest, message)
+    }
+
     /// A static member was replaced by `owner`.
     pub fn fenced_instance(member: &str, instance: &str, owner: &str) -> Refusal {
         let message = format!("Static member {member} with instance id {instance} was fenced by member {owner}.");

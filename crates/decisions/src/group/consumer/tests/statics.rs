@@ -56,6 +56,50 @@ fn a_member_that_returns_with_its_instance_id_gets_its_assignment_back() {
 }
 
 #[test]
+fn a_static_member_can_join_again_with_its_own_member_id() {
+    let mut harness = GroupHarness::new(&[]);
+    let topic = harness.cluster.topic("t", 2);
+    let first = harness.send(&fixed(join("a", &["t"]))).unwrap();
+    assert_eq!(given(&first), Some(vec![(topic, vec![0, 1])]));
+    // The response was lost.
+    let written = harness.log.len();
+    assert_eq!(harness.send(&fixed(join("a", &["t"]))).as_ref(), Ok(&first));
+    // The member was fenced.
+    let fenced = harness.send(&fixed(beat("a", 9))).unwrap_err();
+    assert_eq!(fenced.error, ErrorCode::FencedMemberEpoch);
+    assert_eq!(harness.send(&fixed(join("a", &["t"]))).as_ref(), Ok(&first));
+    assert_eq!(harness.log.len(), written);
+    // The member has left temporarily. It is updated in place, and not replaced.
+    harness.send(&fixed(beat("a", -2))).unwrap();
+    assert_eq!(harness.send(&fixed(join("a", &["t"]))), Ok(first));
+    let is_assignment = |record: &Record| matches!(record, Record::ConsumerCurrent(_, Some(_)));
+    assert!(harness.log[written..].iter().all(is_assignment));
+}
+
+#[test]
+fn a_member_cannot_join_with_another_instance_id() {
+    let mut harness = GroupHarness::new(&[]);
+    harness.send(&fixed(join("static", &["t"]))).unwrap();
+    harness.send(&join("dynamic", &["t"])).unwrap();
+    for (id, instance, owner) in [
+        ("static", "j", "a static member with instance id i"),
+        ("dynamic", "j", "a dynamic member"),
+        ("dynamic", "i", "a dynamic member"),
+    ] {
+        let request = ConsumerGroupHeartbeatRequest {
+            instance_id: Some(instance.into()),
+            ..join(id, &["t"])
+        };
+        let refused = harness.send(&request).unwrap_err();
+        let message = format!(
+            "Member {id} with instance id {instance} cannot join the group because the member id is already \
+             used by {owner}."
+        );
+        assert_eq!((refused.error, refused.message), (ErrorCode::InvalidRequest, message));
+    }
+}
+
+#[test]
 fn absent_static_members_are_removed_after_the_session_timeout() {
     let mut harness = GroupHarness::new(&[]);
     harness.cluster.topic("t", 1);
