@@ -130,7 +130,9 @@ impl ConsumerGroup {
                 continue;
             }
             let before = self.resolved.get(&regex).map(|before| &before.topics);
-            changed |= before.map_or(!topics.is_empty(), |before| **before != topics);
+            // The first result counts even if it is empty, because the member may have given up topics for this pattern
+            // (KAFKA-21409).
+            changed |= before.is_none_or(|before| **before != topics);
             let now = Resolved {
                 topics: Arc::new(topics),
                 version,

@@ -156,3 +156,19 @@ fn invalid_regex_subscriptions_are_refused() {
     );
     assert!(harness.group.is_gone());
 }
+
+#[test]
+fn others_get_the_partitions_of_a_member_whose_new_regex_matches_nothing() {
+    let mut harness = GroupHarness::new(&[]);
+    let topic = harness.cluster.topic("foo", 2);
+    harness.send(&join("a", &["foo"])).unwrap();
+    harness.send(&pattern("b", 0, "foo")).unwrap();
+    for request in [join("a", &["foo"]), pattern("b", 0, "foo")] {
+        let answer = harness.send(&request).unwrap();
+        assert_eq!(given(&answer).unwrap()[0].1.len(), 1);
+    }
+    harness.sleep(10_001);
+    harness.send(&pattern("b", 0, "nothing")).unwrap();
+    let answer = harness.send(&join("a", &["foo"])).unwrap();
+    assert_eq!(given(&answer), Some(vec![(topic, vec![0, 1])]));
+}
