@@ -23,9 +23,9 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 const OFFSETS: &str = "__consumer_offsets";
-const UNKNOWN_SERVER_ERROR: i16 = -1;
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const NOT_COORDINATOR: i16 = 16;
+const INVALID_COMMIT_OFFSET_SIZE: i16 = 28;
 const MAX_DURATION: Duration = Duration::from_secs(20);
 
 /// A broker with a topic `t` of one partition, ready to coordinate groups.
@@ -110,7 +110,7 @@ const TOO_MANY: usize = 50_000;
 fn offsets_among_a_hundred_thousand_topics_are_committed_and_deleted_if_they_fit_into_a_batch() {
     let folder = TestFolder::make();
     let broker = start(&folder);
-    for (repeats, error, offset) in [(TOO_MANY, UNKNOWN_SERVER_ERROR, 0), (FEW, 0, 7)] {
+    for (repeats, error, offset) in [(TOO_MANY, INVALID_COMMIT_OFFSET_SIZE, 0), (FEW, 0, 7)] {
         let topics = names(repeats).map(|name| OffsetCommitRequestTopic {
             name: name.into(),
             partitions: vec![OffsetCommitRequestPartition {

@@ -205,5 +205,7 @@ fn write(context: &mut CommandContext<'_>, request: &OffsetCommitRequest) -> Res
             Record::Offset(key, Some(value))
         })
     });
-    context.record_all(records)
+    context
+        .record_all(records)
+        .map_err(|_| ErrorCode::InvalidCommitOffsetSize)
 }

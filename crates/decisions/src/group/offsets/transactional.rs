@@ -86,7 +86,9 @@ fn write(context: &mut CommandContext<'_>, request: &TxnOffsetCommitRequest) -> 
             Record::Offset(key, Some(value))
         })
     });
-    context.record_all(records)
+    context
+        .record_all(records)
+        .map_err(|_| ErrorCode::InvalidCommitOffsetSize)
 }
 
 /// Builds the response after the group has accepted or refused the commit.

@@ -374,10 +374,13 @@ fn too_large_offset_commits_are_refused_and_large_cleanups_are_split() {
         request
     };
     let mut driver = Driver::with(&[("message.max.bytes", "10000")]);
-    assert_eq!(driver.commit_with(9, many(1_000, "g")), ErrorCode::UnknownServerError);
+    assert_eq!(
+        driver.commit_with(9, many(1_000, "g")),
+        ErrorCode::InvalidCommitOffsetSize
+    );
     assert!(driver.log.is_empty());
     // The size after compression counts.
-    for (count, expected) in [(1_000, ErrorCode::None), (20_000, ErrorCode::UnknownServerError)] {
+    for (count, expected) in [(1_000, ErrorCode::None), (20_000, ErrorCode::InvalidCommitOffsetSize)] {
         let configs = [("message.max.bytes", "10000"), ("offsets.topic.compression.codec", "1")];
         assert_eq!(Driver::with(&configs).commit_with(9, many(count, "g")), expected);
     }
@@ -394,7 +397,7 @@ fn too_large_offset_commits_are_refused_and_large_cleanups_are_split() {
     recompressed.world.image = cluster.image().into();
     assert_eq!(
         recompressed.commit_with(9, many(1_000, "g")),
-        ErrorCode::UnknownServerError
+        ErrorCode::InvalidCommitOffsetSize
     );
     let wide = Driver::new().world.config;
     let narrow = std::mem::replace(&mut driver.world.config, wide);
@@ -428,7 +431,7 @@ fn one_request_can_commit_offsets_of_thousands_of_partitions() {
     for (count, expected) in [
         (9_000, ErrorCode::None),
         (14_000, ErrorCode::None),
-        (25_000, ErrorCode::UnknownServerError),
+        (25_000, ErrorCode::InvalidCommitOffsetSize),
     ] {
         let mut request = commit("", -1, 7);
         let partition = |partition_index| OffsetCommitRequestPartition {

@@ -179,3 +179,11 @@ fn transactional_offset_commits_with_a_wrong_member_or_generation_are_refused() 
         );
     }
 }
+
+#[test]
+fn a_transactional_commit_that_is_too_large_is_rejected() {
+    let mut driver = Driver::with(&[("message.max.bytes", "1000")]);
+    let mut request = request("", -1, 7);
+    request.topics[0].partitions[0].committed_metadata = Some("x".repeat(1000).into());
+    assert_eq!(commit_as(&mut driver, 1, request), ErrorCode::InvalidCommitOffsetSize);
+}
