@@ -25,9 +25,26 @@ pub async fn handle(cx: &Context, coordinators: &Coordination, request: SyncGrou
     answer.unwrap_or_else(refuse)
 }
 
+/// While the coordinator is loading, the member is told to join again: Java clients would treat the error as a failure
+/// (KAFKA-21468).
 fn refuse(error: ErrorCode) -> SyncGroupResponse {
+    let error = match error {
+        ErrorCode::CoordinatorLoadInProgress => ErrorCode::RebalanceInProgress,
+        other => other,
+    };
     SyncGroupResponse {
         error_code: error.code(),
         ..SyncGroupResponse::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_must_join_again_if_the_group_coordinator_is_loading() {
+        let response = refuse(ErrorCode::CoordinatorLoadInProgress);
+        assert_eq!(response.error_code, ErrorCode::RebalanceInProgress.code());
     }
 }
