@@ -126,6 +126,11 @@ impl ConsumerGroup {
         changes.notes.push(Note::Checked(world.image.offset));
         let epoch = self.membership.epoch.saturating_add(1);
         changes.records.push(self.epoch_record(epoch, hash));
+        // An empty group has nothing to assign. Without a timestamp, the assignment interval does not delay the next
+        // member (KAFKA-20442).
+        if leaving.len() == self.membership.members.len() {
+            changes.records.push(self.target_record(Some((epoch, 0))));
+        }
         changes
     }
 

@@ -186,7 +186,7 @@ fn consumer_groups_can_be_described_and_deleted() {
     harness.send(&beat("b", -1)).unwrap();
     assert_eq!(
         kinds(&harness.log),
-        ["-current", "-target of member", "-member", "group"]
+        ["-current", "-target of member", "-member", "group", "target"]
     );
     assert_eq!(harness.group.state(), GroupState::Empty);
     let records = harness.group.delete().unwrap();
@@ -284,4 +284,17 @@ fn setting_the_clock_back_does_not_delay_a_new_assignment() {
     harness.send(&join("a", &["t"])).unwrap();
     harness.now -= 3_600_000;
     assert_eq!(harness.send(&join("b", &["t"])).unwrap().member_epoch, 3);
+}
+
+#[test]
+fn the_assignment_interval_does_not_delay_a_member_that_joins_an_empty_group() {
+    let mut harness = GroupHarness::new(&[("group.consumer.assignment.interval.ms", "1000")]);
+    let topic = harness.cluster.topic("t", 1);
+    harness.send(&join("a", &["t"])).unwrap();
+    harness.send(&beat("a", -1)).unwrap();
+    let world = harness.world();
+    let described = harness.group.describe(&world);
+    assert_eq!((described.group_epoch, described.assignment_epoch), (3, 3));
+    let answer = harness.send(&join("b", &["t"])).unwrap();
+    assert_eq!((answer.member_epoch, given(&answer)), (4, Some(vec![(topic, vec![0])])));
 }
