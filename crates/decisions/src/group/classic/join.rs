@@ -57,6 +57,8 @@ impl ClassicGroup {
         let id = &request.member_id;
         if !self.has_room_for(context, id) {
             self.remove(context, id);
+            // The other members may have been waiting only for this one (KAFKA-21362).
+            self.complete_if_all_joined(context);
             return Err((CompactString::default(), ErrorCode::GroupMaxSizeReached));
         }
         if !self.can_work_with(request) {

@@ -120,8 +120,8 @@ impl Member {
         }
     }
 
-    /// The member as DescribeGroups shows it. `protocol` is `None` unless the group is stable, and then no metadata is
-    /// shown.
+    /// The member as DescribeGroups shows it. `protocol` is `None` unless the group is stable, and then neither
+    /// metadata nor assignment is shown, because both may be outdated (KAFKA-21648).
     pub fn described(&self, protocol: Option<&str>) -> DescribedGroupMember {
         DescribedGroupMember {
             member_id: self.id.clone(),
@@ -129,7 +129,7 @@ impl Member {
             client_id: self.client_id.clone(),
             client_host: self.client_host.clone(),
             member_metadata: protocol.map(|name| self.metadata(name)).unwrap_or_default(),
-            member_assignment: self.assignment.clone(),
+            member_assignment: protocol.map(|_| self.assignment.clone()).unwrap_or_default(),
         }
     }
 }

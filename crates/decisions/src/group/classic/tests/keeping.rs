@@ -1,7 +1,8 @@
 //! Tests of static members, size limits and records of classic groups.
 
 use crate::group::records::Record;
-use crate::group::testing::{Driver, INITIAL_DELAY_MS, SESSION_MS, join, protocols};
+use crate::group::testing::{Driver, INITIAL_DELAY_MS, SESSION_MS, client, join, protocols};
+use crate::group::{Command, Reply};
 use crate::machine::Written;
 use bytes::Bytes;
 use ottla_messages::join_group_request::JoinGroupRequest;
@@ -142,6 +143,32 @@ fn the_number_of_members_is_limited_by_group_max_size() {
     let last = driver.joined(tickets[2]);
     assert_eq!(last.error_code, ErrorCode::GroupMaxSizeReached.code());
     assert_eq!(driver.heartbeat(&ids[2], 1), ErrorCode::UnknownMemberId);
+    // The others do not wait for the rejected member.
+    assert_eq!(driver.joined(tickets[0]).generation_id, 2);
+}
+
+#[test]
+fn assignments_are_described_only_while_the_group_is_stable() {
+    let assignment = |driver: &mut Driver, id: &str| match driver.run(Command::Describe(client(5), "g".into())) {
+        Reply::Describe(group) => {
+            let member = group.members.into_iter().find(|member| member.member_id == id);
+            (group.group_state, member.unwrap().member_assignment)
+        }
+        _ => panic!("not a description"),
+    };
+    let mut driver = Driver::new();
+    let id = driver.stable(1).remove(0);
+    assert_eq!(assignment(&mut driver, &id), ("Stable".into(), "mine".into()));
+    driver.arrive();
+    assert_eq!(
+        assignment(&mut driver, &id),
+        ("PreparingRebalance".into(), Bytes::new())
+    );
+    driver.join_with(5, join(&id, None));
+    assert_eq!(
+        assignment(&mut driver, &id),
+        ("CompletingRebalance".into(), Bytes::new())
+    );
 }
 
 #[test]
