@@ -12,24 +12,13 @@ use ottla_messages::wire::{DecodeError, Reader};
 use ottla_messages::writer::Writer;
 use ottla_types::{PartitionId, Uuid};
 
-/// Metadata that is not in the consumer protocol's format. In Kafka, only the first kind is reported to the client by
-/// name; the second one leads to an unexpected exception.
+/// Metadata that is not in the consumer protocol's format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Malformed {
-    /// The version is invalid, or the data ends within a number.
-    Foreign,
-    /// A length or another part of the encoding is impossible.
-    Nonsense,
-}
+pub struct Malformed;
 
 impl From<DecodeError> for Malformed {
-    fn from(error: DecodeError) -> Malformed {
-        match error {
-            DecodeError::Truncated => Malformed::Foreign,
-            DecodeError::BadLength | DecodeError::BadVarint | DecodeError::BadTag | DecodeError::OverBudget => {
-                Malformed::Nonsense
-            }
-        }
+    fn from(_: DecodeError) -> Malformed {
+        Malformed
     }
 }
 
@@ -57,19 +46,9 @@ fn decode<M: Message>(bytes: &Bytes) -> Result<M, Malformed> {
 /// The version to read or write with. A version newer than this release knows is treated as the latest known one.
 fn known<M: Message>(version: i16) -> Result<i16, Malformed> {
     match version {
-        ..0 => Err(Malformed::Foreign),
+        ..0 => Err(Malformed),
         _ => Ok(version.min(M::LAST_VERSION)),
     }
-}
-
-/// The partitions of an assignment, all with the same epoch. Deleted topics are left out.
-pub fn held(image: &Image, assignment: &ConsumerProtocolAssignment, epoch: i32) -> PartitionEpochs {
-    let topics = assignment.assigned_partitions.iter();
-    let held = topics.filter_map(|topic| {
-        let partitions = topic.partitions.iter().map(|index| (*index, epoch));
-        Some((image.topic_id(&topic.topic)?, partitions.collect()))
-    });
-    held.collect()
 }
 
 /// Encodes an assignment in the version that the member uses. Deleted topics are left out.
@@ -92,7 +71,7 @@ pub fn write_assignment(
     let mut writer = Writer::with_capacity(128);
     writer.i16(version);
     assignment.encode(&mut writer, version);
-    writer.into_bytes().map_err(|_| Malformed::Nonsense)
+    writer.into_bytes().map_err(|_| Malformed)
 }
 
 /// A member's current partitions in the form that `write_assignment` takes.
@@ -101,8 +80,8 @@ pub fn of_held(held: &PartitionEpochs) -> impl Iterator<Item = (Uuid, Vec<Partit
         .map(|(topic, held)| (*topic, held.keys().copied().collect()))
 }
 
-/// A member's target assignment in the form that `write_assignment` takes.
-pub fn of_target(target: &Partitions) -> impl Iterator<Item = (Uuid, Vec<PartitionId>)> {
-    let topics = target.iter();
+/// Partitions without epochs in the form that `write_assignment` takes.
+pub fn of_partitions(partitions: &Partitions) -> impl Iterator<Item = (Uuid, Vec<PartitionId>)> {
+    let topics = partitions.iter();
     topics.map(|(topic, partitions)| (*topic, partitions.iter().copied().collect()))
 }

@@ -1,107 +1,19 @@
-//! Converts groups with members between the two protocols: a classic group when a member joins with the consumer
-//! protocol, and a consumer group when no member uses that protocol any more.
+//! Converts a consumer group to a classic group when no member uses the consumer protocol any more. `upgrade.rs` has
+//! the other direction.
 
 use crate::group::classic::ClassicGroup;
 use crate::group::classic::member::Member as ClassicMember;
-use crate::group::consumer::member::{CurrentAssignment, Member, MemberInfo, PartitionEpochs, classic_metadata};
+use crate::group::consumer::member::{Member, Partitions};
 use crate::group::consumer::{Changes, ConsumerGroup, Downgrade};
 use crate::group::context::CommandContext;
 use crate::group::embedded::Malformed;
 use crate::group::groups::Group;
 use crate::group::membership::Refusal;
 use crate::group::rebalances::{MemberSummary, Reason};
-use crate::group::{Groups, consumer, embedded};
+use crate::group::{Groups, embedded};
 use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
 use ottla_types::ErrorCode;
-use std::sync::Arc;
-
-/// Converts a classic group. Its members keep their last assignment. Also returns the records and timers of the
-/// conversion.
-pub fn upgrade(
-    world: &CoordinatorInputs,
-    id: &CompactString,
-    classic: &ClassicGroup,
-) -> Result<(ConsumerGroup, Changes), Refusal> {
-    let members = classic.members().map(|member| upgraded(world, id, classic, member));
-    let members: Vec<Member> = members.collect::<Result<_, Refusal>>()?;
-    let (group, records) = ConsumerGroup::upgraded(world, id, classic.generation(), &members);
-    let mut changes = Changes::default();
-    changes.records.push(classic.tombstone());
-    changes.records.extend(records);
-    for member in classic.members() {
-        changes.set_timer(
-            world,
-            consumer::Timer::Session(member.id.clone()),
-            member.session_timeout_ms,
-        );
-    }
-    Ok((group, changes))
-}
-
-/// Converts one member. The generation becomes its member epoch, and it goes on using the classic protocol.
-fn upgraded(
-    world: &CoordinatorInputs,
-    id: &CompactString,
-    classic: &ClassicGroup,
-    member: &ClassicMember,
-) -> Result<Member, Refusal> {
-    let malformed = |how| match how {
-        Malformed::Foreign => Refusal::cannot_upgrade(id, "the embedded consumer protocol is malformed."),
-        Malformed::Nonsense => unexpected_error(),
-    };
-    let generation = classic.generation();
-    let mut assigned = PartitionEpochs::new();
-    // The member has never had an assignment, so it has no partitions.
-    if !member.assignment.is_empty() {
-        let assignment = embedded::assignment(&member.assignment).map_err(malformed)?;
-        // User data is state of a client-side assignor, and would be lost in the conversion.
-        if assignment.user_data.as_ref().is_some_and(|data| !data.is_empty()) {
-            let why = "an unsupported custom assignor is in use. Please refer to the documentation or switch to a default \
-                       assignor before re-attempting the upgrade.";
-            return Err(Refusal::cannot_upgrade(id, why));
-        }
-        assigned = embedded::held(&world.image, &assignment, generation);
-    }
-    // Subscriptions are known only once the members have agreed on a protocol.
-    let metadata = classic.protocol().and_then(|protocol| member.metadata_of(protocol));
-    let metadata = metadata.ok_or_else(unexpected_error)?;
-    let subscription = embedded::subscription(&metadata).map_err(malformed)?;
-    // The member starts out stable, with exactly the partitions that the leader had given it.
-    let standing = CurrentAssignment {
-        epoch: generation,
-        previous_epoch: generation,
-        assigned,
-        ..CurrentAssignment::default()
-    };
-    let about = MemberInfo {
-        instance_id: member.instance.clone(),
-        rack_id: subscription.rack_id.filter(|rack| !rack.is_empty()),
-        client_id: member.client_id.clone(),
-        client_host: member.client_host.clone(),
-        topics: subscription.topics.into_iter().collect(),
-        rebalance_timeout_ms: member.rebalance_timeout_ms,
-        classic: Some(classic_metadata(
-            member.session_timeout_ms,
-            member
-                .protocols
-                .iter()
-                .map(|protocol| (&protocol.name, &protocol.metadata)),
-        )),
-        ..MemberInfo::default()
-    };
-    Ok(Member {
-        id: member.id.clone(),
-        about: Arc::new(about),
-        standing: Arc::new(standing),
-    })
-}
-
-/// Kafka's response when the conversion fails with an unexpected exception.
-fn unexpected_error() -> Refusal {
-    let error = ErrorCode::UnknownServerError;
-    Refusal::new(error, error.text())
-}
 
 impl Groups {
     /// Replaces the consumer group by a classic one at once. The records of a classic group are applied only when the
@@ -143,7 +55,8 @@ impl Groups {
     }
 }
 
-/// Makes the classic group. Each member is assigned its target partitions.
+/// Makes the classic group. Each member is assigned the partitions that it has now. Its target may contain partitions
+/// that another member still reads, and a second upgrade would then give them two owners.
 fn downgraded(
     world: &CoordinatorInputs,
     group: &ConsumerGroup,
@@ -156,14 +69,18 @@ fn downgraded(
     let members = members.filter_map(ClassicMember::downgraded).collect();
     let mut classic = ClassicGroup::of_members(group.id.clone(), group.epoch(), members, world.now);
     classic.set_assignments(|id, metadata| {
-        // The target of a static member that joins right now is still stored under the id that it replaces.
+        // The partitions of a static member that joins right now are still stored under the id that it replaces.
         let known_as = match &downgrade.joining {
             Some((joining, replaced)) if joining.id == *id => replaced,
             _ => id,
         };
-        let target = group.target(known_as);
+        let mut held = Partitions::new();
+        let member = group.member(known_as);
+        for (topic, index) in member.iter().flat_map(|member| member.standing.all_held()) {
+            held.change(topic, |held| held.insert(index));
+        }
         let version = embedded::version(metadata)?;
-        embedded::write_assignment(&world.image, embedded::of_target(&target), version)
+        embedded::write_assignment(&world.image, embedded::of_partitions(&held), version)
     })?;
     Ok(classic)
 }

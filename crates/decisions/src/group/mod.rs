@@ -4,7 +4,7 @@
 //!
 //! Begin with `groups.rs`, which passes each `Command` on. `classic/` has the protocol of JoinGroup and SyncGroup, in
 //! which a member computes the assignment. `consumer/` has the protocol of KIP-848, in which the coordinator does.
-//! `migration.rs` converts groups between the two, and `offsets/` keeps the committed offsets of both.
+//! `upgrade.rs` and `migration.rs` convert groups between the two, and `offsets/` keeps the committed offsets of both.
 //! `share/` has the members of share groups, and `streams/` the groups of Kafka Streams (KIP-1071).
 //! `membership/` has what the groups with member epochs have in common. `rebalances/` explains rebalances to operators.
 
@@ -30,6 +30,7 @@ mod summary;
 mod testing;
 #[cfg(test)]
 mod tests;
+mod upgrade;
 
 use crate::group::consumer::regex_resolution::RegexResolution;
 use crate::group::consumer::target::Targets;

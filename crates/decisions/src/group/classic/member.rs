@@ -86,13 +86,8 @@ impl Member {
 
     /// The member's metadata for this protocol; empty if it does not support the protocol.
     pub fn metadata(&self, protocol: &str) -> Bytes {
-        self.metadata_of(protocol).unwrap_or_default()
-    }
-
-    /// Returns `None` if the member does not support the protocol.
-    pub fn metadata_of(&self, protocol: &str) -> Option<Bytes> {
-        let known = self.protocols.iter().find(|known| known.name == protocol)?;
-        Some(known.metadata.clone())
+        let known = self.protocols.iter().find(|known| known.name == protocol);
+        known.map(|known| known.metadata.clone()).unwrap_or_default()
     }
 
     /// The names of the member's protocols, the preferred one first.

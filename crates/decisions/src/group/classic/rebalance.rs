@@ -4,7 +4,6 @@ use crate::group::classic::{ClassicGroup, ClassicGroupState, InitialDelay, answe
 use crate::group::context::CommandContext;
 use crate::group::rebalances::Reason;
 use crate::group::{Reply, Timer};
-use bytes::Bytes;
 use compact_str::CompactString;
 use ottla_types::ErrorCode;
 
@@ -26,7 +25,7 @@ impl ClassicGroup {
     pub(super) fn prepare_rebalance(&mut self, context: &mut CommandContext<'_>) {
         // The generation that was being completed is given up.
         if self.state == ClassicGroupState::CompletingRebalance {
-            self.take_back_assignments(context);
+            self.cancel_syncs(context);
         }
         self.unsynced.clear();
         context.stop_timer(Timer::Sync(self.id.clone()));
@@ -47,10 +46,10 @@ impl ClassicGroup {
         }
     }
 
-    /// Clears all assignments. Members that wait for one must join again.
-    fn take_back_assignments(&mut self, context: &mut CommandContext<'_>) {
+    /// Members that wait for an assignment must join again. All members keep their previous one, because cooperative
+    /// consumers still read those partitions, and an upgrade of the group must know that (KAFKA-21645).
+    fn cancel_syncs(&mut self, context: &mut CommandContext<'_>) {
         for member in self.members.values_mut() {
-            member.assignment = Bytes::new();
             if member.syncing.is_some() {
                 context.set_timer(session(&self.id, &member.id), member.session_timeout_ms);
                 answer_sync(context, member, ErrorCode::RebalanceInProgress);

@@ -59,14 +59,19 @@ impl ClassicGroup {
     fn assign(&mut self, context: &mut CommandContext<'_>, request: &SyncGroupRequest) {
         let given = request.assignments.iter();
         let given: HashMap<&CompactString, &Bytes> = given.map(|given| (&given.member_id, &given.assignment)).collect();
-        // A member that the leader has left out gets an empty assignment.
+        let mut previous = Vec::with_capacity(self.members.len());
         for (id, member) in self.members.iter_mut() {
-            member.assignment = given
-                .get(id)
-                .map(|bytes| Bytes::copy_from_slice(bytes))
-                .unwrap_or_default();
+            // A member that the leader has left out gets an empty assignment.
+            let assignment = given.get(id).map(|bytes| Bytes::copy_from_slice(bytes));
+            previous.push(std::mem::replace(
+                &mut member.assignment,
+                assignment.unwrap_or_default(),
+            ));
         }
         if context.record_all([self.record()]).is_err() {
+            for (member, assignment) in self.members.values_mut().zip(previous) {
+                member.assignment = assignment;
+            }
             return self.refuse_assignment(context);
         }
         self.enter(context, ClassicGroupState::Stable);

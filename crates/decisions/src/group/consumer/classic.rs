@@ -10,7 +10,7 @@ use crate::group::consumer::settings::Migration;
 use crate::group::consumer::target::HeartbeatSender;
 use crate::group::consumer::{Changes, ConsumerGroup, Downgrade, Note, Timer};
 use crate::group::membership::MemberState;
-use crate::group::{Client, embedded};
+use crate::group::{Client, VisibleTopics, embedded};
 use crate::metadata::{CoordinatorInputs, Image};
 use compact_str::CompactString;
 use ottla_messages::consumer_group_heartbeat_request::TopicPartitions;
@@ -103,7 +103,7 @@ impl ConsumerGroup {
         (member, replaces): (&Member, Option<&CompactString>),
     ) -> Result<(JoinGroupResponse, Changes), ErrorCode> {
         let first = request.protocols.first().ok_or(ErrorCode::InconsistentGroupProtocol)?;
-        let subscription = embedded::subscription(&first.metadata).map_err(|_| ErrorCode::UnknownServerError)?;
+        let subscription = embedded::subscription(&first.metadata).map_err(|_| ErrorCode::InconsistentGroupProtocol)?;
         let sender = HeartbeatSender {
             member,
             about: &Arc::new(member.about.joined(client, request, &subscription)),
@@ -154,7 +154,7 @@ impl ConsumerGroup {
             changes.downgrade = Some(Downgrade {
                 leaving: BTreeSet::new(),
                 joining: Some((joining, replaced.id)),
-                rebalance: goal.is_none(),
+                rebalance: goal.is_none() || !self.have_all_their_targets(),
             });
         } else {
             self.await_sync(world, client, request, &member.id, &mut changes);
@@ -240,12 +240,14 @@ impl ConsumerGroup {
             Err(error) => return (Err(error), changes),
         };
         changes.set_timer(world, Timer::Session(member.id.clone()), classic.session_timeout_ms);
+        let member = member.clone();
+        let target_epoch = self.refresh_target(world, &member, &mut changes);
         // The member must join again if there is a newer target, if it has partitions to revoke, or if those that it
         // waits for have become free.
         let joins = match member.standing.state {
-            _ if member.epoch() < self.membership.target_epoch => true,
+            _ if member.epoch() < target_epoch => true,
             MemberState::Unrevoked => true,
-            MemberState::Unreleased => !self.awaits_release(member),
+            MemberState::Unreleased => !self.awaits_release(&member),
             MemberState::Stable | MemberState::Unknown => false,
         };
         if !joins {
@@ -255,6 +257,21 @@ impl ConsumerGroup {
         let timeout = member.about.rebalance_timeout_ms;
         self.await_join(world, id, timeout, &mut changes);
         (Err(ErrorCode::RebalanceInProgress), changes)
+    }
+
+    /// Updates the group epoch and the target assignment if that is due, and returns the epoch of the target. If all
+    /// members use the classic protocol, no other request would do it (KAFKA-21431, KAFKA-21458).
+    fn refresh_target(&mut self, world: &CoordinatorInputs, member: &Member, changes: &mut Changes) -> i32 {
+        let sender = HeartbeatSender {
+            member,
+            about: &member.about,
+            replaces: None,
+            fault: None,
+            visible: &VisibleTopics::default(),
+        };
+        let epoch = self.update_epoch(world, &sender, false, &mut changes.records);
+        changes.notes.push(Note::Checked(world.image.offset));
+        self.update_target(world, epoch, &sender, changes).epoch
     }
 
     /// LeaveGroup for members of either protocol, because an administrator can remove any member.

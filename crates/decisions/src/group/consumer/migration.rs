@@ -18,16 +18,19 @@ pub struct Downgrade {
     pub leaving: BTreeSet<CompactString>,
     /// The static member that joins, and the id of the member that it replaces.
     pub joining: Option<(Member, CompactString)>,
-    /// Whether the classic group must rebalance at once, because the target assignment is out of date.
+    /// Whether the classic group must rebalance at once, because the target assignment is out of date or members
+    /// have not reached it.
     pub rebalance: bool,
 }
 
 impl ConsumerGroup {
-    /// Makes a consumer group from members that already have their target assignment.
+    /// Makes a consumer group from members with the epoch `target_epoch`, whose assigned partitions become their
+    /// target. If `epoch` is higher, the next heartbeat computes a new target.
     pub fn upgraded(
         world: &CoordinatorInputs,
         id: &CompactString,
         epoch: i32,
+        target_epoch: i32,
         members: &[Member],
     ) -> (ConsumerGroup, Vec<Record>) {
         let mut group = ConsumerGroup::new(id.clone());
@@ -44,7 +47,7 @@ impl ConsumerGroup {
             records.push(group.target_member_record(&member.id, Some(&target.collect())));
         }
         // The time of the last assignment is not known, so the next one is not delayed.
-        records.push(group.target_record(Some((epoch, 0))));
+        records.push(group.target_record(Some((target_epoch, 0))));
         let standing = members
             .iter()
             .map(|member| group.current_record(&member.id, Some(&member.standing)));
@@ -80,6 +83,15 @@ impl ConsumerGroup {
     pub(super) fn downgrades_replacing(&mut self, world: &CoordinatorInputs, replaced: &Member) -> bool {
         let members = self.membership.members.len();
         !replaced.is_classic() && self.index.classic + 1 == members && self.may_downgrade(world, members)
+    }
+
+    /// Returns true if each member has exactly the partitions of its target.
+    pub(super) fn have_all_their_targets(&self) -> bool {
+        self.members().all(|member| {
+            let target = self.target(&member.id);
+            let wanted = embedded::of_partitions(&target).filter(|(_, partitions)| !partitions.is_empty());
+            member.standing.revoking.is_empty() && wanted.eq(embedded::of_held(&member.standing.assigned))
+        })
     }
 
     /// Whether the migration policy allows a downgrade, and this many members fit into a classic group.

@@ -226,9 +226,11 @@ impl ConsumerGroup {
 
     /// Returns the timers of a group that was just loaded.
     pub fn loaded(&mut self, world: &CoordinatorInputs) -> Vec<(Timer, Option<Uptime>)> {
-        let session = i64::from(self.settings(world).session_timeout_ms);
+        let default_session_ms = self.settings(world).session_timeout_ms;
         let mut timers = Vec::with_capacity(self.membership.members.len());
         for member in self.membership.members.values() {
+            let classic = member.about.classic.as_ref();
+            let session = i64::from(classic.map_or(default_session_ms, |classic| classic.session_timeout_ms));
             timers.push((Timer::Session(member.id.clone()), Some(world.uptime + session)));
             // The log does not say since when the member is revoking, so it gets a full rebalance timeout again.
             if member.standing.state == MemberState::Unrevoked {

@@ -18,7 +18,7 @@ use std::sync::Arc;
 const CONSUMER_SESSION_MS: i64 = 45_000;
 
 /// A coordinator in a cluster with topic `t`, which has four partitions.
-fn driver(config: &[(&str, &str)]) -> Driver {
+pub(super) fn driver(config: &[(&str, &str)]) -> Driver {
     let mut cluster = Cluster::default();
     cluster.topic("t", 4);
     let config = [&[("group.consumer.assignment.interval.ms", "0")], config].concat();
@@ -27,19 +27,19 @@ fn driver(config: &[(&str, &str)]) -> Driver {
     driver
 }
 
-fn send(driver: &mut Driver, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
+pub(super) fn send(driver: &mut Driver, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
     match driver.run(Command::ConsumerHeartbeat(client(1), request, None)) {
         Reply::ConsumerHeartbeat(response) => response,
         _ => panic!("not a heartbeat"),
     }
 }
 
-fn error_of(response: &ConsumerGroupHeartbeatResponse) -> ErrorCode {
+pub(super) fn error_of(response: &ConsumerGroupHeartbeatResponse) -> ErrorCode {
     ErrorCode::from_code(response.error_code)
 }
 
 /// Describes the group, with members sorted by id, because Kafka's order does not matter here.
-fn describe(driver: &mut Driver) -> DescribedGroup {
+pub(super) fn describe(driver: &mut Driver) -> DescribedGroup {
     let Reply::DescribeConsumer(mut group) = driver.run(Command::DescribeConsumer("g".into())) else {
         panic!("not a description")
     };
@@ -221,24 +221,8 @@ fn waiting_members_must_rejoin_when_a_classic_group_is_upgraded() {
         ErrorCode::from_code(driver.synced(syncing).error_code),
         ErrorCode::RebalanceInProgress
     );
-    assert_eq!(entered.member_epoch, 3);
-}
-
-#[test]
-fn a_classic_group_is_not_upgraded_during_its_first_rebalance() {
-    let mut driver = driver(&[]);
-    let (id, waiting) = driver.arrive();
-    let refused = send(&mut driver, enter("a", &["t"]));
-    assert_eq!(
-        (error_of(&refused), refused.error_message),
-        (ErrorCode::UnknownServerError, None)
-    );
-    // The waiting member has to join again.
-    let error = driver.joined(waiting).error_code;
-    assert_eq!(ErrorCode::from_code(error), ErrorCode::RebalanceInProgress);
-    let again = driver.join_with(5, join(&id, None));
-    driver.sleep(INITIAL_DELAY_MS);
-    assert_eq!(driver.joined(again).generation_id, 1);
+    // The interrupted rebalance increases the epoch, and so does the new member.
+    assert_eq!(entered.member_epoch, 4);
 }
 
 #[test]
@@ -365,12 +349,16 @@ fn classic_members_need_readable_metadata_to_join_a_consumer_group() {
         ..join("l", None)
     };
     for (case, request, error) in [
-        ("no version", strange(b""), ErrorCode::UnknownServerError),
-        ("cut off", strange(b"\0\x01\0\0\0\x01"), ErrorCode::UnknownServerError),
+        ("no version", strange(b""), ErrorCode::InconsistentGroupProtocol),
+        (
+            "cut off",
+            strange(b"\0\x01\0\0\0\x01"),
+            ErrorCode::InconsistentGroupProtocol,
+        ),
         (
             "a negative version",
             strange(b"\xff\xff\0\0\0\0"),
-            ErrorCode::UnknownServerError,
+            ErrorCode::InconsistentGroupProtocol,
         ),
         (
             "a newer version",
@@ -419,13 +407,14 @@ fn mixed_groups_are_restored_from_the_log_with_all_timers() {
         assert_eq!(describe(&mut driver), before);
         assert_eq!(driver.heartbeat("k", 3), ErrorCode::None);
     }
-    // Neither member sends heartbeats. After a restart, all members get the consumer group's session timeout, which is
-    // longer.
+    // Neither member sends heartbeats. The classic member keeps its own session timeout, which is shorter.
     driver.reload();
-    driver.sleep(CONSUMER_SESSION_MS - 1);
+    driver.sleep(SESSION_MS - 1);
     assert_eq!(members(&mut driver), ["a", "k"]);
     driver.sleep(1);
-    assert_eq!(driver.state(), "PreparingRebalance");
+    assert_eq!(members(&mut driver), ["a"]);
+    driver.sleep(CONSUMER_SESSION_MS - SESSION_MS);
+    assert!(members(&mut driver).is_empty());
 
     // The same after the group has become a classic one.
     let mut driver = mixed(&[]);

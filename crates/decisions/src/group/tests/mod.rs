@@ -4,3 +4,4 @@ mod migration;
 mod random;
 mod random_mixed;
 mod size;
+mod upgrade;

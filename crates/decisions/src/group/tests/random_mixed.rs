@@ -207,7 +207,7 @@ impl Scenario {
 
     fn reload(&mut self) {
         // The rebalance that follows a downgrade is not in the log. A coordinator that is loaded at that moment
-        // assumes that members already have their new assignment; so does Kafka's.
+        // takes the group for stable, although partitions have no owner; so does Kafka's.
         if self.is_rebalancing() {
             return;
         }
@@ -372,8 +372,9 @@ impl Scenario {
         let mut assigned = Read::new();
         if !assignment.is_empty() {
             let assignment = embedded::assignment(assignment).unwrap();
-            for (topic, held) in embedded::held(&self.driver.world.image, &assignment, 0) {
-                assigned.extend(held.keys().map(|index| (topic, *index)));
+            for topic in assignment.assigned_partitions {
+                let (id, _) = self.topics[topic.topic.as_str()];
+                assigned.extend(topic.partitions.iter().map(|index| (id, *index)));
             }
         }
         let peer = &mut self.peers[place];
@@ -387,11 +388,6 @@ impl Scenario {
     }
 
     fn heartbeat(&mut self, place: usize) {
-        // During a rebalance a classic group does not know which partitions its members still read. Neither Kafka nor
-        // Ottla can then prevent that a new member gets them too early.
-        if self.peers[place].epoch == 0 && self.is_rebalancing() {
-            return;
-        }
         let lost = self.random.index(8) == 0;
         let lets_go = self.random.index(3) > 0;
         let peer = &mut self.peers[place];
