@@ -535,9 +535,7 @@ impl Clients {
     fn start_group(&mut self, history: &Arc<History>, stopping: &watch::Receiver<bool>) -> Arc<Group> {
         let group = Group::new(history.clone());
         if Focus::of_this_run() != Focus::Quorum && !tier::is_on() {
-            for name in ["m0", "m1", "m2"] {
-                self.add(name.into(), group.clone().consume(name.into(), stopping.clone()));
-            }
+            self.add("members".into(), group.clone().run(stopping.clone()));
         }
         group
     }

@@ -1,33 +1,39 @@
 //! A consumer group whose members join, hang and leave, with either protocol. Each owner of a partition must continue
-//! at the last commit of its predecessor, and a replaced owner must not commit any more.
+//! at the last commit of its predecessor, and a replaced owner must not commit any more. `owners.rs` checks
+//! that each partition has exactly one owner.
 
 mod classic;
 mod commits;
 mod consumer;
+mod owners;
 pub mod scenes;
 
 use crate::client::{Client, GROUP};
 use crate::committers::{commit_request, fetch_offset, send_commit};
 use crate::history::History;
 use crate::members::commits::Commits;
+use crate::members::owners::Claim;
 use crate::topics::NUMBERS;
 use compact_str::CompactString;
 use ottla_system::simulated::random;
-use ottla_types::Uuid;
+use ottla_types::{ErrorCode, Uuid};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 const GROUP_ID: &str = "members";
 /// The brokers have the same timeout for the consumer protocol.
 const SESSION_MS: i32 = 3_000;
 const REBALANCE_MS: i32 = 4_000;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 enum Protocol {
-    Classic,
+    /// The classic protocol. The member gives up all its partitions before each rebalance.
+    Eager,
+    /// The classic protocol. The member gives up only those partitions that its next assignment lacks (KIP-429).
+    Cooperative,
     Consumer,
 }
 
@@ -38,10 +44,13 @@ pub struct Group {
     protocols: &'static [Protocol],
     /// One for each partition of `NUMBERS`.
     commits: Vec<Mutex<Commits>>,
+    claims: Mutex<BTreeMap<String, Claim>>,
 }
 
 /// One consumer, from its start to its end.
 struct Member {
+    /// Its successor after a restart has the same name.
+    name: String,
     client: Client,
     protocol: Protocol,
     /// `None` after a request has failed.
@@ -50,6 +59,10 @@ struct Member {
     instance: Option<CompactString>,
     /// The generation or member epoch. 0 if it has to join.
     epoch: i32,
+    /// Whether a cooperative member has to join again. It keeps its epoch and its partitions until then.
+    must_rejoin: bool,
+    /// Until this time, its session cannot have expired.
+    session_end: Instant,
     /// From its last assignment by the consumer protocol.
     topic_id: Uuid,
     /// Its partitions, each with the offset that it has last fetched or committed.
@@ -58,10 +71,12 @@ struct Member {
 
 impl Group {
     pub fn new(history: Arc<History>) -> Arc<Group> {
-        let protocols: &[Protocol] = match random::below(3) {
-            0 => &[Protocol::Classic],
-            1 => &[Protocol::Consumer],
-            _ => &[Protocol::Classic, Protocol::Consumer],
+        let protocols: &[Protocol] = match random::below(6) {
+            0 => &[Protocol::Eager],
+            1 => &[Protocol::Cooperative],
+            2 => &[Protocol::Consumer],
+            3 => &[Protocol::Eager, Protocol::Consumer],
+            _ => &[Protocol::Cooperative, Protocol::Consumer],
         };
         Group::with(history, protocols)
     }
@@ -71,20 +86,36 @@ impl Group {
             history,
             protocols,
             commits: (0..NUMBERS.partitions).map(|_| Mutex::default()).collect(),
+            claims: Mutex::default(),
         })
     }
 
-    /// Runs one consumer after the other under this name.
-    pub async fn consume(self: Arc<Self>, name: String, stop: watch::Receiver<bool>) {
+    /// Runs three consumers. After `stop` they no longer come and go, and end when each partition has an owner.
+    pub async fn run(self: Arc<Self>, stop: watch::Receiver<bool>) {
+        let (end, ended) = watch::channel(false);
+        let consume = async |name| {
+            let mut member = self.come_and_go(name, &stop).await;
+            self.poll_while(&mut member, || !*ended.borrow()).await;
+        };
+        let check = async {
+            let _ = stop.clone().wait_for(|stop| *stop).await;
+            self.await_owners().await;
+            end.send_replace(true);
+        };
+        tokio::join!(biased; consume("m0"), consume("m1"), consume("m2"), check);
+    }
+
+    /// Runs one consumer after the other under this name, and returns the last one.
+    async fn come_and_go(&self, name: &str, stop: &watch::Receiver<bool>) -> Member {
         let is_static = random::once_in(3);
-        let mut member = self.member(&name, is_static);
+        let mut member = self.member(name, is_static);
         while !*stop.borrow() {
             self.poll(&mut member).await;
             match random::below(90) {
-                0 => member = self.member(&name, is_static),
+                0 => member = self.member(name, is_static),
                 1 => {
-                    member.leave().await;
-                    member = self.member(&name, is_static);
+                    self.leave(member).await;
+                    member = self.member(name, is_static);
                 }
                 2 => {
                     // It may be replaced meanwhile, and does not know that when it commits.
@@ -94,6 +125,14 @@ impl Group {
                 _ => sleep(Duration::from_millis(random::below(600))).await,
             }
         }
+        member
+    }
+
+    async fn poll_while(&self, member: &mut Member, condition: impl Fn() -> bool) {
+        while condition() {
+            self.poll(member).await;
+            sleep(Duration::from_millis(random::below(600))).await;
+        }
     }
 
     /// Lets a last member take over all partitions, and checks all commits.
@@ -102,7 +141,7 @@ impl Group {
         while self.poll(&mut member).await < NUMBERS.partitions {
             sleep(Duration::from_millis(300)).await;
         }
-        member.leave().await;
+        self.leave(member).await;
         for index in 0..NUMBERS.partitions {
             for violation in self.commits(index).violations() {
                 self.history
@@ -113,18 +152,27 @@ impl Group {
 
     fn member(&self, name: &str, is_static: bool) -> Member {
         let protocol = self.protocols[random::below(self.protocols.len() as u64) as usize];
+        self.member_with(protocol, name, is_static)
+    }
+
+    /// Starts a consumer. Its predecessor with the same name has ended.
+    fn member_with(&self, protocol: Protocol, name: &str, is_static: bool) -> Member {
+        self.claims().remove(name);
         self.history
             .note(format_args!("{name} starts: {protocol:?}, static: {is_static}"));
         Member {
+            name: name.into(),
             client: Client::new(name, NUMBERS.name),
             protocol,
             coordinator: None,
             id: match protocol {
-                Protocol::Classic => CompactString::default(),
+                Protocol::Eager | Protocol::Cooperative => CompactString::default(),
                 Protocol::Consumer => format!("{name}-{}", self.history.writers()).into(),
             },
             instance: is_static.then(|| name.into()),
             epoch: 0,
+            must_rejoin: false,
+            session_end: Instant::now(),
             topic_id: Uuid::default(),
             owned: BTreeMap::new(),
         }
@@ -142,17 +190,24 @@ impl Group {
             Some(known) => known,
             None => member.client.coordinator(GROUP_ID, GROUP).await,
         };
+        let sent_at = Instant::now();
         let code = match member.protocol {
-            Protocol::Classic => classic::heartbeat(member, coordinator).await,
+            Protocol::Eager | Protocol::Cooperative => classic::heartbeat(member, coordinator).await,
             Protocol::Consumer => consumer::heartbeat(member, coordinator).await,
         };
         let Member { id, epoch, owned, .. } = &member;
         self.history.note(format_args!(
             "member {id}: {code:?} from {coordinator}, epoch {epoch}, owns {owned:?}"
         ));
+        if code == Some(ErrorCode::UnknownServerError.code()) {
+            self.history.wrong(format_args!("member {id} gets a fatal error"));
+        }
         if code != Some(0) {
+            self.reduce_claim(member);
             return 0;
         }
+        member.session_end = sent_at + Duration::from_millis(SESSION_MS as u64);
+        self.renew_claim(member, coordinator).await;
         // A former coordinator may have old offsets, but not the one that has just confirmed the epoch.
         member.coordinator = Some(coordinator);
         for (index, position) in member.owned.iter_mut().filter(|(_, position)| position.is_none()) {
@@ -187,17 +242,18 @@ impl Group {
         }
         acknowledged
     }
+
+    async fn leave(&self, mut member: Member) {
+        self.claims().remove(&member.name);
+        let coordinator = member.client.coordinator(GROUP_ID, GROUP).await;
+        match member.protocol {
+            Protocol::Eager | Protocol::Cooperative => classic::leave(member, coordinator).await,
+            Protocol::Consumer => consumer::leave(member, coordinator).await,
+        }
+    }
 }
 
 impl Member {
-    async fn leave(mut self) {
-        let coordinator = self.client.coordinator(GROUP_ID, GROUP).await;
-        match self.protocol {
-            Protocol::Classic => classic::leave(self, coordinator).await,
-            Protocol::Consumer => consumer::leave(self, coordinator).await,
-        }
-    }
-
     /// Keeps the positions of the partitions that it already owns.
     fn assign(&mut self, partitions: impl Iterator<Item = i32>) {
         let position = |index| self.owned.get(&index).copied().flatten();

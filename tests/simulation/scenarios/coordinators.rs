@@ -7,7 +7,7 @@ use crate::committers::{Committer, commit_request, send_commit};
 use crate::configs::{TOPIC, set_config};
 use crate::damage::{Damage, lose_unflushed_changes, mark_doubtful, take_copy};
 use crate::fault_model::Row;
-use crate::members::scenes::come_and_go_without_followers;
+use crate::members::scenes::{come_and_go_without_followers, upgrade_during_rebalances};
 use crate::readers::read_all;
 use crate::repairs;
 use crate::replicas;
@@ -40,6 +40,9 @@ pub const ALL: &[Scenario] = &[
     }),
     scenario("members-without-followers", Row::A1, CLUSTER, |stage| {
         Box::pin(come_and_go_without_followers(stage.history.clone()))
+    }),
+    scenario("group-upgrades", Row::A1, CLUSTER, |stage| {
+        Box::pin(upgrade_during_rebalances(stage.cluster.clone(), stage.history.clone()))
     }),
     scenario("lost-page-of-offsets", Row::C2, ALONE, |stage| {
         Box::pin(lost_page_of_offsets(stage))
