@@ -6,6 +6,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use ottla_config::broker::{HTTP_LISTENER, LOG_LEVEL, LOG_REQUESTS};
 use ottla_config::providers::expand;
 use ottla_config::{BrokerConfig, Properties, registry};
+use ottla_embedded::shorten_assignment_intervals;
 use ottla_format::World;
 use ottla_format::start::{all_dirs, would_create_cluster};
 use ottla_images::ImageLogging;
@@ -274,6 +275,7 @@ pub fn unchecked_properties(matches: &ArgMatches) -> Result<(Properties, Option<
         system::stop_when_input_ends().map_err(|error| format!("cannot watch standard input: {error}"))?;
     }
     let scratch = if testing::is_in_memory(matches) {
+        shorten_assignment_intervals(&mut given);
         Some(in_memory(&mut given)?)
     } else {
         None

@@ -177,16 +177,20 @@ fn new_groups_wait_for_more_members_only_with_a_file_and_data_on_disk() {
     fs::write(&set, format!("{DELAY}=7")).unwrap();
     let empty = empty.to_str().unwrap();
     let set = set.to_str().unwrap();
-    for (arguments, expected) in [
-        (vec![], 0),
-        (vec![empty, "--format"], 3000),
-        (vec![empty, "--memory"], 0),
-        (vec![set, "--memory"], 7),
+    for (arguments, expected, interval) in [
+        (vec![], 0, 1000),
+        (vec![empty, "--format"], 3000, 1000),
+        (vec![empty, "--memory"], 0, 0),
+        (vec![set, "--memory"], 7, 0),
     ] {
         let start = Start::on(&folder.join("data"));
         let broker = start.arguments(&arguments).start();
         let configs = tool::ask(broker.port, "configs --describe --broker 1 --all");
         assert!(configs.contains(&format!("  {DELAY}={expected} ")), "{arguments:?}");
+        for kind in ["consumer", "share", "streams"] {
+            let setting = format!("  group.{kind}.assignment.interval.ms={interval} ");
+            assert!(configs.contains(&setting), "{arguments:?}, {kind}");
+        }
     }
 }
 

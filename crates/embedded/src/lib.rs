@@ -28,7 +28,7 @@ pub use builder::{Builder, MAX_BROKERS, MAX_CONTROLLERS, parse_topic};
 pub use cluster::Cluster;
 pub use controls::random_seed;
 pub use error::Error;
-pub use nodes::{NodeAction, NodeState, NodeStatus};
+pub use nodes::{NodeAction, NodeState, NodeStatus, shorten_assignment_intervals};
 pub use ottla_node::broker::NodeError;
 pub use ottla_types::ErrorCode;
 pub use supervisor::Supervisor;

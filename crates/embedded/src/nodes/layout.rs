@@ -180,6 +180,16 @@ fn cluster(builder: &Builder, folder: &Path, links: &Links) -> Result<Vec<Member
     Ok(members)
 }
 
+/// Lets groups compute a new assignment at once, unless the user has configured an interval. Kafka waits a second for
+/// more changes. That saves rebalances in production, but in a test a new member would wait for its next heartbeat.
+pub fn shorten_assignment_intervals(given: &mut Properties) {
+    for kind in ["consumer", "share", "streams"] {
+        let min = given.get(&format!("group.{kind}.min.assignment.interval.ms")).cloned();
+        let interval = given.entry(format!("group.{kind}.assignment.interval.ms"));
+        interval.or_insert(min.unwrap_or_else(|| "0".to_owned()));
+    }
+}
+
 /// Adds the log dir, the defaults for tests, and the user's settings, which win.
 fn options(builder: &Builder, log_dir: &Path, mut given: Properties) -> Result<NodeOptions, Error> {
     given.insert("log.dirs".into(), log_dir.display().to_string());
@@ -188,6 +198,7 @@ fn options(builder: &Builder, log_dir: &Path, mut given: Properties) -> Result<N
         given.insert("log.segment.delete.delay.ms".into(), "1000".into());
     }
     given.extend(builder.settings.iter().cloned());
+    shorten_assignment_intervals(&mut given);
     let config = BrokerConfig::from_properties(&given)?;
     let logging = builder.logging.clone().unwrap_or_else(|| Logging::detached().into());
     let mut options = NodeOptions::new(config, logging);

@@ -17,6 +17,7 @@ mod snapshots;
 
 pub use access::retry;
 pub use clock::MAX_ADVANCE_MS;
+pub use layout::shorten_assignment_intervals;
 pub use member::{NodeState, NodeStatus};
 
 use crate::builder::{Builder, parse_topic};
