@@ -15,7 +15,7 @@ use crate::group::records::Record;
 use crate::group::streams::admission::Admitted;
 use crate::group::streams::layout::Layout;
 use crate::group::streams::reconcile::Goal;
-use crate::group::streams::target::AssignmentInput;
+use crate::group::streams::target::{AssignmentInput, Sender};
 use crate::group::streams::tasks::{ROLES, list};
 use crate::group::streams::topology::Topology;
 use crate::group::streams::{
@@ -140,7 +140,7 @@ impl StreamsGroup {
             layout,
             to_assign: None,
         };
-        let goal = self.update_target(context, epoch, &settings, admitted.stored_id(), &mut plan);
+        let goal = self.update_target(context, epoch, &settings, (request, admitted), &mut plan);
         plan.member.standing = self.reconcile(&plan.member, &goal, request)?;
         if plan.member.standing != before.standing {
             plan.records
@@ -207,9 +207,10 @@ impl StreamsGroup {
         context: &CommandContext<'_>,
         epoch: i32,
         settings: &Settings,
-        stored_id: &str,
+        (request, admitted): (&StreamsRequest, &Admitted),
         plan: &mut Plan,
     ) -> Goal {
+        let stored_id = admitted.stored_id();
         let last = Goal {
             epoch: self.membership.target_epoch,
             target: self.target(stored_id),
@@ -223,7 +224,12 @@ impl StreamsGroup {
         } else if !(self.membership).is_assignment_due(epoch, context.now(), settings.assignment_interval_ms) {
             plan.statuses.push(delayed("assignment interval"));
         } else {
-            let input = self.assignment_input(epoch, &plan.layout, settings, Some((&plan.member, stored_id)));
+            let sender = Sender {
+                member: &plan.member,
+                stored_id,
+                task_offsets: &request.task_offsets,
+            };
+            let input = self.assignment_input(epoch, &plan.layout, settings, Some(sender));
             if !input.takes_long() {
                 let targets = input.assign();
                 plan.records.extend(self.target_records(&targets, context.now()));

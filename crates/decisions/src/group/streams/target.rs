@@ -10,6 +10,7 @@ use crate::group::membership::{first_batch, write};
 use crate::group::records::Record;
 use crate::group::streams::assignor::{Candidate, assign};
 use crate::group::streams::layout::{BYTES_OF_TASK, Layout};
+use crate::group::streams::task_offsets::TaskOffsets;
 use crate::group::streams::tasks::Tasks;
 use crate::group::streams::{Member, Settings, StreamsGroup};
 use compact_str::CompactString;
@@ -17,8 +18,8 @@ use ottla_types::Timestamp;
 use std::sync::Arc;
 use tracing::warn;
 
-/// Maximum number of members and copies of tasks that a heartbeat assigns itself. A member counts as `MEMBER_WEIGHT`
-/// tasks, because each one needs a record in the heartbeat's batch.
+/// Maximum number of members, copies of tasks and reported task offsets that a heartbeat assigns itself. A member
+/// counts as `MEMBER_WEIGHT` tasks, because each one needs a record in the heartbeat's batch.
 const MAX_AT_ONCE: usize = 5_000;
 const MEMBER_WEIGHT: usize = 10;
 
@@ -37,6 +38,15 @@ impl StreamsTargets {
     }
 }
 
+/// The member whose heartbeat causes an assignment. The group has not stored that heartbeat yet.
+#[derive(Clone, Copy)]
+pub struct Sender<'a> {
+    pub member: &'a Member,
+    /// The id under which the group knows the member.
+    pub stored_id: &'a str,
+    pub task_offsets: &'a TaskOffsets,
+}
+
 /// Everything that an assignment depends on. It does not borrow from the group, so a background task can take it.
 pub struct AssignmentInput {
     group: Arc<()>,
@@ -53,7 +63,11 @@ impl AssignmentInput {
         let tasks = self.layout.tasks.iter();
         let tasks = tasks.map(|(id, range)| usize::try_from(range.count).unwrap_or(0) * (1 + id.len() / BYTES_OF_TASK));
         let tasks: usize = tasks.sum();
-        tasks.saturating_mul(self.standby_replicas + 1) + self.members.len() * MEMBER_WEIGHT > MAX_AT_ONCE
+        let members = self
+            .members
+            .iter()
+            .map(|member| MEMBER_WEIGHT + member.local_state.len());
+        tasks.saturating_mul(self.standby_replicas + 1) + members.sum::<usize>() > MAX_AT_ONCE
     }
 
     /// If the topology is not ready, it has no tasks, and all targets are empty.
@@ -73,31 +87,45 @@ impl StreamsGroup {
         self.membership.targets.get(member).cloned().unwrap_or_default()
     }
 
-    /// Copies the input of an assignment. `sender` is the member whose heartbeat the group has not stored yet, with
-    /// the id under which the group knows it.
+    /// Copies the input of an assignment.
     pub(super) fn assignment_input(
         &self,
         epoch: i32,
         layout: &Arc<Layout>,
         settings: &Settings,
-        sender: Option<(&Member, &str)>,
+        sender: Option<Sender<'_>>,
     ) -> AssignmentInput {
-        let others = self.membership.members.values();
-        let others =
-            others.filter(|member| sender.is_none_or(|(sender, old)| sender.id != member.id && old != member.id));
-        let mut members = Vec::from_iter(others.map(|member| (member, member.id.as_str())).chain(sender));
+        let stored = self.membership.members.values();
+        let others = stored.filter(|member| sender.is_none_or(|sender| sender.stored_id != member.id));
+        let mut members = Vec::from_iter(others.map(|member| (member, self.candidate(member, &member.id))));
+        if let Some(sender) = sender {
+            let mut candidate = self.candidate(sender.member, sender.stored_id);
+            candidate.local_state = sender.task_offsets.restored.clone().unwrap_or(candidate.local_state);
+            members.push((sender.member, candidate));
+        }
         members.sort_by_key(|(member, _)| &member.id);
-        let candidates = members.iter().map(|(member, stored_id)| Candidate {
-            process: member.about.process_id.clone(),
-            previous: self.target(stored_id),
-        });
+        let (ids, members) = members
+            .into_iter()
+            .map(|(member, candidate)| (member.id.clone(), candidate))
+            .unzip();
         AssignmentInput {
             group: self.soft.identity.clone(),
             epoch,
             layout: layout.clone(),
             standby_replicas: usize::try_from(settings.standby_replicas).unwrap_or(0),
-            members: candidates.collect(),
-            ids: members.iter().map(|(member, _)| member.id.clone()).collect(),
+            ids,
+            members,
+        }
+    }
+
+    fn candidate(&self, member: &Member, stored_id: &str) -> Candidate {
+        let reported = self.soft.task_offsets.get(stored_id);
+        Candidate {
+            process: member.about.process_id.clone(),
+            previous: self.target(stored_id),
+            local_state: reported
+                .and_then(|offsets| offsets.restored.clone())
+                .unwrap_or_default(),
         }
     }
 

@@ -23,6 +23,7 @@ fn members(processes: &[usize], previous: &[Tasks]) -> Vec<Candidate> {
     let candidates = processes.iter().enumerate().map(|(place, process)| Candidate {
         process: process.to_string().into(),
         previous: Arc::new(previous.get(place).cloned().unwrap_or_default()),
+        local_state: Arc::default(),
     });
     candidates.collect()
 }
@@ -33,6 +34,28 @@ fn active(target: &Tasks) -> Tasks {
         .filter(|task| task.role == Role::Active)
         .cloned()
         .collect()
+}
+
+fn active_stateful(target: &Tasks) -> Tasks {
+    let tasks = active(target).into_iter();
+    tasks.filter(|task| &*task.id.subtopology != "0").collect()
+}
+
+/// The difference between the largest and the smallest number of selected tasks that a member has.
+fn spread(targets: &[Tasks], select: fn(&Tasks) -> Tasks) -> usize {
+    let loads = targets.iter().map(|target| select(target).len());
+    loads.clone().max().unwrap() - loads.min().unwrap()
+}
+
+#[test]
+fn stateful_and_stateless_tasks_are_each_spread_over_the_members() {
+    let layout = layout(&[4, 4]);
+    let all = assign(&layout, &members(&[0], &[]), 0).remove(0);
+    let (stateless, stateful) = all.into_iter().partition(|task| &*task.id.subtopology == "0");
+    let after = assign(&layout, &members(&[0, 1], &[stateless, stateful]), 0);
+    for target in &after {
+        assert_eq!((target.len(), active_stateful(target).len()), (4, 2));
+    }
 }
 
 #[test]
@@ -74,20 +97,21 @@ fn assignments_are_complete_even_and_sticky() {
         for _ in 0..8 {
             processes.push(random.below(4));
             let after = assign(&layout, &members(&processes, &before), replicas);
-            let loads: Vec<usize> = after.iter().map(|target| active(target).len()).collect();
             assert!(
-                loads.iter().max().unwrap() - loads.iter().min().unwrap() <= 1,
-                "{loads:?}"
+                spread(&after, active) <= 1 && spread(&after, active_stateful) <= 1,
+                "{after:?}"
             );
+            let again = assign(&layout, &members(&processes, &after), replicas);
+            assert!(again.iter().map(active).eq(after.iter().map(active)));
             let actives: BTreeSet<_> = after.iter().flat_map(active).collect();
             assert_eq!(
-                [actives.len(), loads.iter().sum()],
+                [actives.len(), after.iter().flat_map(active).count()],
                 [counts.iter().sum::<i32>() as usize; 2]
             );
-            // Only the new member gains active tasks.
+            // Only the new member gains stateful tasks.
             for (before, after) in before.iter().zip(&after) {
                 assert!(
-                    active(after).iter().all(|task| before.contains(task)),
+                    active_stateful(after).iter().all(|task| before.contains(task)),
                     "{before:?} {after:?}"
                 );
             }

@@ -1,6 +1,7 @@
 //! Tests of streams groups, and the helpers that they share.
 
 mod assignor;
+mod local_state;
 mod members;
 mod offsets;
 mod random;
