@@ -153,10 +153,18 @@ impl StreamsGroup {
     /// epoch.
     fn agree_on_topology(&self, request: &StreamsRequest, records: &mut Vec<Record>) -> Result<Arc<Topology>, Refusal> {
         match (&self.topology, &request.topology) {
-            (Some(known), Some((brought, _))) if brought.epoch >= known.epoch && brought != known => Err(Refusal::new(
+            (Some(known), Some((brought, _))) if brought.epoch > known.epoch => Err(Refusal::new(
                 ErrorCode::InvalidRequest,
                 "Topology updates are not supported yet.",
             )),
+            (Some(known), Some((brought, _))) if brought.epoch == known.epoch && brought != known => {
+                let message = format!(
+                    "The topology sent by the member differs from the group's topology with the same epoch {}. Make \
+                     sure all members of the group run the same topology.",
+                    known.epoch
+                );
+                Err(Refusal::new(ErrorCode::StreamsInvalidTopologyEpoch, message))
+            }
             (Some(known), _) => Ok(known.clone()),
             (None, Some((brought, value))) => {
                 records.push(self.topology_record(Some(value.clone())));

@@ -202,15 +202,13 @@ impl<'a> PartitionCounter<'a> {
         };
         let repartitioned = names(|_| true);
         let fixed = names(|topic| topic.partitions != 0);
-        // Like Kafka, this looks at the fixed counts of the whole topology, and not only at those of one group.
-        let fixed_counts: BTreeSet<i32> = fixed.iter().map(|topic| self.count(topic)).collect();
         for subtopology in self.subtopologies.clone() {
             for group in &subtopology.copartition_groups {
                 let topics = copartitioned(subtopology, group).flatten();
                 let counts = topics.map(|topic| (topic.as_str(), self.count(topic)));
                 let (internal, sources): (BTreeMap<_, _>, BTreeMap<_, _>) =
                     counts.partition(|(topic, _)| repartitioned.contains(topic));
-                let Some(common) = common_count(&sources, &internal, &fixed_counts)? else {
+                let Some(common) = common_count(&sources, &internal, &fixed)? else {
                     continue;
                 };
                 for (topic, count) in internal {
@@ -303,8 +301,10 @@ impl<'a> PartitionCounter<'a> {
 fn common_count(
     sources: &BTreeMap<&str, i32>,
     internal: &BTreeMap<&str, i32>,
-    fixed_counts: &BTreeSet<i32>,
+    fixed: &BTreeSet<&str>,
 ) -> Result<Option<i32>, LayoutError> {
+    let fixed_in_group = internal.iter().filter(|(topic, _)| fixed.contains(**topic));
+    let fixed_counts: BTreeSet<i32> = fixed_in_group.map(|(_, count)| *count).collect();
     let (min, max) = match (sources.is_empty(), internal.is_empty()) {
         (false, _) => (sources.values().min(), sources.values().max()),
         (true, false) if !fixed_counts.is_empty() => (fixed_counts.first(), fixed_counts.last()),

@@ -27,7 +27,7 @@ impl Topology {
     pub fn of(value: &StreamsGroupTopologyValue) -> Topology {
         let subtopologies = value.subtopologies.iter();
         let subtopologies: BTreeMap<Arc<str>, Subtopology> = subtopologies
-            .map(|subtopology| (subtopology.subtopology_id.as_str().into(), subtopology.clone()))
+            .map(|subtopology| (subtopology.subtopology_id.as_str().into(), normalized(subtopology)))
             .collect();
         let mut readers = BTreeMap::new();
         let mut required = BTreeSet::new();
@@ -43,6 +43,28 @@ impl Topology {
             required,
         }
     }
+}
+
+/// Sorts the copartition groups and their indexes. Their order has no meaning, and may differ between instances of the
+/// same application (KAFKA-21302).
+fn normalized(subtopology: &Subtopology) -> Subtopology {
+    fn indexes(group: &CopartitionGroup) -> [&[i16]; 3] {
+        [
+            &group.source_topics,
+            &group.source_topic_regex,
+            &group.repartition_source_topics,
+        ]
+    }
+    let mut subtopology = subtopology.clone();
+    for group in &mut subtopology.copartition_groups {
+        group.source_topics.sort_unstable();
+        group.source_topic_regex.sort_unstable();
+        group.repartition_source_topics.sort_unstable();
+    }
+    subtopology
+        .copartition_groups
+        .sort_by(|one, other| indexes(one).cmp(&indexes(other)));
+    subtopology
 }
 
 /// The topics that a subtopology reads.

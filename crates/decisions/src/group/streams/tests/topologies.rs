@@ -86,6 +86,24 @@ fn internal_topics_get_their_partition_counts_from_the_topology() {
             ],
             "r=3 s=3",
         ),
+        // Fixed counts outside of a copartition group do not affect it.
+        (
+            vec![
+                writer("0", "two", "r"),
+                writer("1", "two", "s"),
+                joining(linked("2", &[], &[("r", 0), ("s", 0)], &[])),
+                linked("3", &[], &[("u", 3)], &[]),
+            ],
+            "r=2 s=2 u=3",
+        ),
+        (
+            vec![
+                writer("0", "two", "r"),
+                joining(linked("1", &[], &[("r", 0), ("s", 4)], &[])),
+                linked("2", &[], &[("u", 3)], &[]),
+            ],
+            "r=4 s=4 u=3",
+        ),
         // A loop is fine if a source topic leads into it.
         (vec![linked("0", &["two"], &[("r", 0)], &["r"])], "r=2"),
     ] {
@@ -224,10 +242,33 @@ fn a_member_needs_the_topology_of_the_group_or_an_older_epoch() {
         ..join(member, Vec::new())
     };
     world.send(at("a", 1, stateless()));
-    assert_eq!(world.error(at("b", 1, stateful())), ErrorCode::InvalidRequest);
+    assert_eq!(
+        world.error(at("b", 1, stateful())),
+        ErrorCode::StreamsInvalidTopologyEpoch
+    );
     assert_eq!(world.error(at("b", 2, stateless())), ErrorCode::InvalidRequest);
     assert!(detail(&world.send(at("b", 0, stateful())), StreamsStatus::StaleTopology).is_some());
     assert_eq!(world.send(at("c", 1, stateless())).status, Some(vec![]));
+}
+
+#[test]
+fn the_order_within_and_among_copartition_groups_does_not_distinguish_topologies() {
+    let mut world = World::new(&[("a", 1), ("b", 1), ("c", 1), ("d", 1)]);
+    let topology = |groups: [[i16; 2]; 2]| {
+        let groups = groups.map(|indexes| CopartitionGroup {
+            source_topics: indexes.to_vec(),
+            ..Default::default()
+        });
+        vec![Subtopology {
+            copartition_groups: groups.to_vec(),
+            ..reading("0", &["a", "b", "c", "d"])
+        }]
+    };
+    world.send(join("first", topology([[3, 2], [0, 1]])));
+    world.driver.reload();
+    assert_eq!(world.error(join("second", topology([[1, 0], [2, 3]]))), ErrorCode::None);
+    let other = join("third", topology([[0, 2], [1, 3]]));
+    assert_eq!(world.error(other), ErrorCode::StreamsInvalidTopologyEpoch);
 }
 
 #[test]
