@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// The sender of a heartbeat, as it was before it.
 pub struct Admitted {
     pub member: Member,
-    /// The former id of a static member that returns.
+    /// The former id of a static member that returns with a new one.
     pub replaces: Option<CompactString>,
 }
 
@@ -30,10 +30,12 @@ impl StreamsGroup {
         let (id, epoch) = (&request.fields.member_id, request.fields.member_epoch);
         let known = match &request.fields.instance_id {
             Some(instance) if epoch != JOIN => Some(self.static_member(instance, id)?),
-            Some(instance) => match self.with_instance(instance, id) {
-                Some(old) => return succeed(old, instance, id),
-                None => self.membership.members.get(id),
-            },
+            Some(instance) => {
+                if let Some(admitted) = self.admit_known_instance(instance, id)? {
+                    return Ok(admitted);
+                }
+                None
+            }
             None => self.membership.members.get(id),
         };
         let member = match known {
@@ -51,6 +53,27 @@ impl StreamsGroup {
             }
         };
         Ok(Admitted { member, replaces: None })
+    }
+
+    /// Handles the join of a static member. Returns `None` if the group knows neither of its ids.
+    fn admit_known_instance(&self, instance: &str, id: &CompactString) -> Result<Option<Admitted>, Refusal> {
+        if let Some(member) = self.membership.members.get(id) {
+            let known = member.about.instance_id.as_deref();
+            if known != Some(instance) {
+                return Err(Refusal::other_instance(id, instance, known));
+            }
+        }
+        let Some(old) = self.with_instance(instance, id) else {
+            return Ok(None);
+        };
+        let member = match old.epoch() {
+            LEAVE_FOR_NOW => returned(old, id),
+            // The member has lost the response to its join, or was fenced (apache/kafka#23542).
+            _ if old.id == *id => old.clone(),
+            _ => return Err(Refusal::unreleased_instance(id, instance, &old.id)),
+        };
+        let replaces = (old.id != *id).then(|| old.id.clone());
+        Ok(Some(Admitted { member, replaces }))
     }
 
     /// The static member with this instance id, unless another one has taken its place.
@@ -90,22 +113,18 @@ impl StreamsGroup {
     }
 }
 
-fn succeed(old: &Member, instance: &str, id: &CompactString) -> Result<Admitted, Refusal> {
-    if old.epoch() != LEAVE_FOR_NOW {
-        return Err(Refusal::unreleased_instance(id, instance, &old.id));
-    }
+/// A static member that has left and joins again. It keeps its tasks, but starts over with its epochs.
+fn returned(old: &Member, id: &CompactString) -> Member {
     let standing = CurrentTasks {
         epoch: JOIN,
         previous_epoch: JOIN,
         ..(*old.standing).clone()
     };
-    let member = Member {
+    Member {
         id: id.clone(),
         about: old.about.clone(),
         standing: Arc::new(standing),
-    };
-    let replaces = Some(old.id.clone());
-    Ok(Admitted { member, replaces })
+    }
 }
 
 fn newcomer(id: &CompactString) -> Member {

@@ -114,9 +114,7 @@ impl StreamsGroup {
         if member.about != before.about {
             records.push(self.member_record(&member.id, Some(&member.about)));
         }
-        // If a static member returns with the id of another member, the tasks of that one are left without an owner.
-        let displaces = *admitted.stored_id() != member.id && self.membership.members.contains_key(&member.id);
-        let has_changed = displaces || needs_rebalance(&before.about, &member.about);
+        let has_changed = needs_rebalance(&before.about, &member.about);
         let topology = self.agree_on_topology(request, &mut records)?;
         let (metadata_hash, layout) = self.layout(&topology, &context.world.image)?;
         check_owned(request, &layout)?;

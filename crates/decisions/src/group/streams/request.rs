@@ -81,6 +81,10 @@ impl StreamsRequest {
     ) -> StreamsGroupMemberMetadataValue {
         let fields = &self.fields;
         let mut about = before.clone();
+        if fields.member_epoch == JOIN {
+            // A join is complete, so a missing field means that the member has no such value (KAFKA-21212).
+            (about.rack_id, about.user_endpoint) = (None, None);
+        }
         (about.client_id, about.client_host) = (client.id.clone(), client.host.clone());
         about.instance_id = fields.instance_id.clone().or(about.instance_id);
         about.rack_id = fields.rack_id.clone().or(about.rack_id);
@@ -90,9 +94,6 @@ impl StreamsRequest {
         }
         if let Some((topology, _)) = &self.topology {
             about.topology_epoch = topology.epoch;
-        }
-        if fields.member_epoch == JOIN {
-            about.user_endpoint = None;
         }
         if let Some(endpoint) = &fields.user_endpoint {
             let (host, port) = (endpoint.host.clone(), endpoint.port);

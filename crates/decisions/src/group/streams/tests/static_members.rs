@@ -41,13 +41,53 @@ fn the_tasks_of_a_static_member_move_once_its_session_ends() {
 }
 
 #[test]
-fn a_static_member_may_return_with_any_id() {
-    for (id, tasks) in [("a", vec![0, 1]), ("b", vec![0, 1, 2, 3])] {
-        let mut world = away_during_a_rebalance();
-        assert_eq!(
-            given(&world.send(of_instance(join(id, stateless())))).1,
-            Some(tasks),
-            "{id}"
-        );
+fn a_static_member_may_return_with_its_old_id() {
+    let mut world = away_during_a_rebalance();
+    let response = world.send(of_instance(join("a", stateless())));
+    assert_eq!(given(&response), (3, Some(vec![0, 1])));
+    world.driver.reload();
+    assert_eq!(given(&world.send(of_instance(beat("a", 3)))), (3, None));
+}
+
+#[test]
+fn a_static_member_that_repeats_its_join_gets_its_tasks_again() {
+    let mut world = World::new(&[("t", 2)]);
+    for _ in 0..2 {
+        let response = world.send(of_instance(join("a", stateless())));
+        assert_eq!(given(&response), (2, Some(vec![0, 1])));
     }
+    let other = of_instance(join("b", stateless()));
+    assert_eq!(world.error(other), ErrorCode::UnreleasedInstanceId);
+}
+
+#[test]
+fn a_member_id_never_gets_another_instance_id() {
+    let mut world = away_during_a_rebalance();
+    for (id, instance, owner) in [
+        ("b", "instance", "a dynamic member"),
+        ("a", "other", "a static member with instance id instance"),
+    ] {
+        let request = Request {
+            instance_id: Some(instance.into()),
+            ..join(id, stateless())
+        };
+        let refusal = world.outcome(request).err().unwrap();
+        assert_eq!(refusal.error, ErrorCode::InvalidRequest);
+        assert!(refusal.message.ends_with(&format!("already used by {owner}.")));
+    }
+}
+
+#[test]
+fn a_static_member_that_returns_without_a_rack_loses_its_old_one() {
+    let mut world = World::new(&[("t", 1)]);
+    let rack = |world: &mut World| world.describe().unwrap().members[0].rack_id.clone();
+    world.send(Request {
+        rack_id: Some("east".into()),
+        ..of_instance(join("a", stateless()))
+    });
+    world.send(of_instance(beat("a", 2)));
+    assert_eq!(rack(&mut world).as_deref(), Some("east"));
+    world.send(of_instance(beat("a", -2)));
+    world.send(of_instance(join("b", stateless())));
+    assert_eq!(rack(&mut world), None);
 }
