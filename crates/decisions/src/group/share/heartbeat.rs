@@ -331,16 +331,24 @@ impl ShareGroup {
         let mut members = subscriptions(&self.membership.members);
         members.remove(id).ok_or_else(|| self.unknown(id))?;
         let topics: BTreeSet<&CompactString> = members.values().copied().flatten().collect();
+        let epoch = self.membership.epoch.saturating_add(1);
         let value = ShareGroupMetadataValue {
-            epoch: self.membership.epoch.saturating_add(1),
+            epoch,
             metadata_hash: self.hashes.group_hash(&context.world.image, topics.into_iter()),
         };
-        let records = vec![
+        let mut records = vec![
             self.current_record(id, None),
             self.target_record(id, None),
             self.member_record(id, None),
             self.epoch_record(Some(value)),
         ];
+        if members.is_empty() {
+            // Without a timestamp, the next member does not wait for the assignment interval (KAFKA-20442).
+            records.push(self.target_epoch_record(Some(ShareGroupTargetAssignmentMetadataValue {
+                assignment_epoch: epoch,
+                assignment_timestamp: 0,
+            })));
+        }
         write(context, records)?;
         context.stop_timer(self.session(id));
         Ok(ShareHeartbeat {

@@ -113,6 +113,15 @@ fn partitions_are_assigned_once_they_have_a_state_and_shared_if_members_outnumbe
 }
 
 #[test]
+fn the_first_member_of_an_emptied_group_does_not_wait_for_the_assignment_interval() {
+    let mut driver = Driver::with(&[("group.share.assignment.interval.ms", "1000")]);
+    driver.world.image = coordinator(1).world.image;
+    assigned(&mut driver, "a");
+    beat(&mut driver, "a", -1).unwrap();
+    assert_eq!(assigned(&mut driver, "b"), [0]);
+}
+
+#[test]
 fn an_initialization_is_repeated_only_after_it_has_failed_or_timed_out() {
     let mut driver = coordinator(1);
     let asks = |driver: &mut Driver| !beat(driver, "a", 0).unwrap().to_initialize.partitions.is_empty();

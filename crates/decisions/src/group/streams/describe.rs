@@ -56,6 +56,9 @@ impl StreamsGroup {
         let about = (*member.about).clone();
         let tags = about.client_tags.into_iter().map(|tag| (tag.key, tag.value));
         let offsets = self.soft.task_offsets.get(&member.id).cloned().unwrap_or_default();
+        // A member is responsible for a task until it has revoked it (KAFKA-21182).
+        let mut held = Vec::from_iter(member.standing.assigned.keys().chain(member.standing.revoking.keys()));
+        held.sort_unstable();
         described::Member {
             task_offsets: offsets.restored.unwrap_or_default().to_vec(),
             task_end_offsets: offsets.ends.unwrap_or_default().to_vec(),
@@ -72,7 +75,7 @@ impl StreamsGroup {
                 port: endpoint.port,
             }),
             client_tags: pairs(tags, true),
-            assignment: assignment(member.standing.assigned.keys().collect()),
+            assignment: assignment(held),
             target_assignment: assignment(self.target(&member.id).iter().collect()),
             ..Default::default()
         }

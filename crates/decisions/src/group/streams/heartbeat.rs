@@ -28,11 +28,7 @@ use ottla_messages::streams_group_heartbeat_response::{Status, StreamsGroupHeart
 use ottla_messages::streams_group_member_metadata_value::StreamsGroupMemberMetadataValue;
 use ottla_messages::streams_group_metadata_value::{LastAssignmentConfig, StreamsGroupMetadataValue};
 use ottla_types::ErrorCode;
-use std::collections::BTreeSet;
 use std::sync::Arc;
-
-/// How long a member may report other tasks than it is assigned before it is told them again.
-const REPEAT_AFTER_MS: i64 = 10_000;
 
 /// The result of a heartbeat.
 pub struct StreamsHeartbeat {
@@ -257,38 +253,6 @@ impl StreamsGroup {
         }
     }
 
-    /// Whether the response must have the member's tasks. A member that has missed a response reports its old tasks
-    /// once, and would keep them forever, as it does with Kafka. So they are repeated if it does not report the new
-    /// ones soon.
-    fn needs_tasks(
-        &mut self,
-        context: &CommandContext<'_>,
-        request: &StreamsRequest,
-        member: &Member,
-        has_news: bool,
-    ) -> bool {
-        let out_of_step = &mut self.soft.out_of_step;
-        let now = context.world.uptime;
-        let assigned = member.standing.assigned.keys();
-        let is_in_step = request
-            .owned()
-            .map(|owned| BTreeSet::from_iter(owned).iter().eq(assigned));
-        if has_news || is_in_step == Some(true) {
-            out_of_step.remove(&member.id);
-            return has_news;
-        }
-        if is_in_step == Some(false) {
-            if out_of_step.len() > self.membership.members.len() {
-                out_of_step.retain(|id, _| self.membership.members.contains_key(id));
-            }
-            out_of_step.entry(member.id.clone()).or_insert(now);
-        }
-        let is_due = out_of_step
-            .get(&member.id)
-            .is_some_and(|since| now - *since >= REPEAT_AFTER_MS);
-        is_due && out_of_step.remove(&member.id).is_some()
-    }
-
     /// The response has the member's tasks if it needs them. It always has all statuses.
     fn answer(
         &mut self,
@@ -301,7 +265,8 @@ impl StreamsGroup {
         let settings = self.settings(context.world);
         let assigned = &member.standing.assigned;
         let has_news = request.fields.member_epoch == JOIN || *assigned != before.standing.assigned;
-        let is_told = self.needs_tasks(context, request, member, has_news);
+        // A member that has missed a response reports its tasks again, and must learn of its new ones (KAFKA-21255).
+        let is_told = has_news || request.owned_lists().is_some();
         let [active_tasks, standby_tasks, warmup_tasks] = ROLES.map(|role| {
             let entry = |subtopology_id, partitions| TaskIds {
                 subtopology_id,

@@ -72,12 +72,17 @@ impl StreamsGroup {
 
     /// Removes a member and increases the group epoch. The others get its tasks with the next target assignment.
     fn fence(&self, context: &mut CommandContext<'_>, id: &CompactString) -> Result<(), ErrorCode> {
+        let epoch = self.membership.epoch.saturating_add(1);
         let metadata = StreamsGroupMetadataValue {
-            epoch: self.membership.epoch.saturating_add(1),
+            epoch,
             ..self.metadata.clone()
         };
         let mut records = Vec::from(self.member_tombstones(id));
         records.push(self.epoch_record(Some(metadata)));
+        if self.membership.members.len() == 1 {
+            // Without a timestamp, the next member does not wait for the assignment interval (KAFKA-20442).
+            records.push(self.target_record(Some((epoch, 0))));
+        }
         write(context, records)?;
         self.stop_member_timers(context, id);
         Ok(())

@@ -48,7 +48,6 @@ use compact_str::CompactString;
 use ottla_messages::streams_group_member_metadata_value::StreamsGroupMemberMetadataValue;
 use ottla_messages::streams_group_metadata_value::StreamsGroupMetadataValue;
 use ottla_types::Offset;
-use ottla_types::clock::Uptime;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -90,9 +89,7 @@ pub struct StreamsGroup {
 struct SoftState {
     /// Tells this group from a deleted one with the same id, whose background task may still be running.
     identity: Arc<()>,
-    /// Members that have reported other tasks than they are assigned, with the time of that report.
-    out_of_step: BTreeMap<CompactString, Uptime>,
-    /// The last report of each member about its state stores. It is only shown to tools.
+    /// The last report of each member about its state stores, for the assignor and for tools.
     task_offsets: BTreeMap<CompactString, TaskOffsets>,
     settings: Option<(SettingsSource, Settings)>,
     hashes: TopicHashes,

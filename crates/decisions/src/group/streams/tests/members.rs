@@ -14,26 +14,52 @@ fn two_members() -> World {
 fn a_task_moves_only_after_its_owner_has_revoked_it() {
     let mut world = two_members();
     assert_eq!(given(&world.send(beat("a", 2))), (2, Some(vec![0, 1])));
-    assert_eq!(given(&world.send(owning("a", 2, &[0, 1, 2], &[]))), (2, None));
+    assert_eq!(
+        given(&world.send(owning("a", 2, &[0, 1, 2], &[]))),
+        (2, Some(vec![0, 1]))
+    );
     assert_eq!(given(&world.send(beat("b", 3))), (3, None));
     assert_eq!(world.state(), "Reconciling");
-    assert_eq!(given(&world.send(owning("a", 2, &[0, 1], &[]))), (3, None));
+    assert_eq!(given(&world.send(owning("a", 2, &[0, 1], &[]))), (3, Some(vec![0, 1])));
     assert_eq!(given(&world.send(beat("b", 3))), (3, Some(vec![2, 3])));
     assert_eq!(world.state(), "Stable");
 }
 
 #[test]
-fn a_member_that_has_missed_the_response_with_its_tasks_gets_them_again() {
-    for (reported, repeated) in [(&[][..], Some(vec![2, 3])), (&[2, 3], None)] {
-        let mut world = two_members();
-        world.send(beat("a", 2));
-        world.send(owning("a", 2, &[0, 1], &[]));
-        assert_eq!(given(&world.send(beat("b", 3))), (3, Some(vec![2, 3])));
-        assert_eq!(given(&world.send(owning("b", 3, reported, &[]))), (3, None));
-        world.driver.sleep(10_000);
-        assert_eq!(given(&world.send(beat("b", 3))), (3, repeated));
-        assert_eq!(given(&world.send(beat("b", 3))), (3, None));
+fn each_heartbeat_that_reports_tasks_is_answered_with_the_assigned_tasks() {
+    let mut world = two_members();
+    world.send(beat("a", 2));
+    world.send(owning("a", 2, &[0, 1], &[]));
+    assert_eq!(given(&world.send(beat("b", 3))), (3, Some(vec![2, 3])));
+    for reported in [&[][..], &[2, 3]] {
+        let response = world.send(owning("b", 3, reported, &[]));
+        assert_eq!(given(&response), (3, Some(vec![2, 3])));
     }
+    assert_eq!(given(&world.send(beat("b", 3))), (3, None));
+}
+
+#[test]
+fn a_member_is_described_with_the_tasks_that_it_has_yet_to_revoke() {
+    let mut world = two_members();
+    let described = |world: &mut World| {
+        let members = world.describe().unwrap().members;
+        let member = members.iter().find(|member| member.member_id == "a").unwrap();
+        member.assignment.active_tasks[0].partitions.clone()
+    };
+    world.send(beat("a", 2));
+    assert_eq!(described(&mut world), [0, 1, 2, 3]);
+    world.send(owning("a", 2, &[0, 1], &[]));
+    assert_eq!(described(&mut world), [0, 1]);
+}
+
+#[test]
+fn the_first_member_of_an_emptied_group_does_not_wait_for_the_assignment_interval() {
+    let mut world = World::with(&[("t", 2)], &[("group.streams.assignment.interval.ms", "1000")]);
+    world.send(join("a", stateless()));
+    world.send(beat("a", -1));
+    let group = world.describe().unwrap();
+    assert_eq!((group.group_epoch, group.assignment_epoch), (3, 3));
+    assert_eq!(given(&world.send(join("b", stateless()))), (4, Some(vec![0, 1])));
 }
 
 #[test]

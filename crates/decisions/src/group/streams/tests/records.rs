@@ -102,9 +102,10 @@ fn fields_of_kafka_4_4_are_kept_when_the_epoch_increases() {
     });
     assert_eq!(world.send(beat("a", 2)).member_epoch, 2);
     world.send(beat("a", -1));
-    let (key, value) = world.driver.log.pop().unwrap();
+    // The last record is that of the empty target assignment.
+    let (key, value) = world.driver.log.iter().nth_back(1).unwrap().clone();
     let Ok(Some(Record::StreamsGroup(_, Some(value)))) = Record::decode(key, value) else {
-        panic!("the last record has no epoch");
+        panic!("not the record with the epoch");
     };
     assert_eq!((value.epoch, value.stored_description_topology_epoch), (3, 0));
 }
