@@ -20,7 +20,7 @@ use ottla_messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use ottla_messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
 use ottla_messages::writer::Records;
 use ottla_records::batch::batches;
-use ottla_types::Uuid;
+use ottla_types::{ErrorCode, Uuid};
 
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
@@ -342,6 +342,68 @@ fn a_request_for_too_many_partitions_is_refused() {
     };
     let answer: ShareFetchResponse = broker.client().call(2, &request).unwrap();
     assert_eq!((answer.error_code, answer.responses.len()), (42, 0));
+}
+
+#[test]
+fn a_share_session_belongs_to_one_connection_and_a_connection_has_one_session() {
+    let folder = TestFolder::make();
+    let broker = Start::on(folder.path()).start();
+    let (mut own, mut other) = (broker.client(), broker.client());
+    let not_found = ErrorCode::ShareSessionNotFound;
+    assert_eq!(session_error(&mut own, &session_request("a", 0)), ErrorCode::None);
+    for share_session_epoch in [1, -1] {
+        let fetch = session_request("a", share_session_epoch);
+        assert_eq!(session_error(&mut other, &fetch), not_found);
+        let acknowledge = ShareAcknowledgeRequest {
+            group_id: fetch.group_id,
+            member_id: fetch.member_id,
+            share_session_epoch,
+            ..Default::default()
+        };
+        let answer: ShareAcknowledgeResponse = other.call(2, &acknowledge).unwrap();
+        assert_eq!(answer.error_code, not_found.code());
+    }
+    assert_eq!(session_error(&mut own, &session_request("b", 0)), not_found);
+    assert_eq!(session_error(&mut own, &session_request("a", 1)), ErrorCode::None);
+
+    // A connection is free again once its member has reconnected, or has closed the session.
+    assert_eq!(session_error(&mut other, &session_request("a", 0)), ErrorCode::None);
+    for (member, epoch) in [("b", 0), ("b", -1), ("c", 0)] {
+        assert_eq!(
+            session_error(&mut own, &session_request(member, epoch)),
+            ErrorCode::None
+        );
+    }
+    assert_eq!(session_error(&mut other, &session_request("a", 1)), ErrorCode::None);
+}
+
+#[test]
+fn a_fetch_with_a_negative_record_limit_or_an_unknown_acquire_mode_is_rejected() {
+    let folder = TestFolder::make();
+    let broker = Start::on(folder.path()).start();
+    for (max_records, share_acquire_mode) in [(-1, 0), (1, 2), (1, -1)] {
+        let request = ShareFetchRequest {
+            max_records,
+            share_acquire_mode,
+            ..session_request("a", 0)
+        };
+        assert_eq!(session_error(&mut broker.client(), &request), ErrorCode::InvalidRequest);
+    }
+}
+
+/// A fetch without partitions, which only opens, continues or closes a session.
+fn session_request(member: &str, share_session_epoch: i32) -> ShareFetchRequest {
+    ShareFetchRequest {
+        group_id: Some("g".into()),
+        member_id: Some(member.into()),
+        share_session_epoch,
+        ..Default::default()
+    }
+}
+
+fn session_error(client: &mut Client, request: &ShareFetchRequest) -> ErrorCode {
+    let answer: ShareFetchResponse = client.call(2, request).unwrap();
+    ErrorCode::from_code(answer.error_code)
 }
 
 /// The value and the headers of the first dead letters in `dlq.g`.

@@ -32,7 +32,7 @@ pub enum Command {
     Snapshot(Option<ShareKey>),
 }
 
-/// The operation of one of the requests 83 to 87 on a share partition. An epoch of -1 is not checked.
+/// The operation of one of the requests 83 to 87 on a share partition.
 #[derive(Clone, Debug)]
 pub enum StateOperation {
     /// Creates the state, or resets it.
@@ -80,10 +80,7 @@ type Outcome = Result<(Option<Record>, ShareState), ShareError>;
 
 impl ShareStates {
     fn operate(&self, world: &CoordinatorInputs, key: &ShareKey, operation: StateOperation) -> Outcome {
-        if key.partition < 0 {
-            let message = "The partition id cannot be a negative number.";
-            return Err(ShareError::new(ErrorCode::InvalidRequest, message));
-        }
+        validate(key, &operation)?;
         if key.group.len() > i16::MAX as usize {
             return Err(ErrorCode::InvalidGroupId.into());
         }
@@ -173,12 +170,31 @@ impl Stored {
     }
 }
 
-fn check_epoch(named: i32, known: i32, error: ErrorCode) -> Result<(), ErrorCode> {
-    if named != -1 && named < known {
-        Err(error)
+/// Rejects values that no broker sends. A negative epoch would otherwise be stored, or escape fencing (KAFKA-20743).
+fn validate(key: &ShareKey, operation: &StateOperation) -> Result<(), ShareError> {
+    let (leader_epoch, state_epoch, batches) = match operation {
+        StateOperation::Initialize { state_epoch, .. } => (0, *state_epoch, &[][..]),
+        StateOperation::Read(leader_epoch) => (*leader_epoch, 0, &[][..]),
+        StateOperation::Write(change) => (change.leader_epoch, change.state_epoch, &change.batches[..]),
+        StateOperation::Delete | StateOperation::ReadSummary => (0, 0, &[][..]),
+    };
+    let message = if key.partition < 0 {
+        "The partition id cannot be a negative number."
+    } else if leader_epoch < 0 {
+        "The leader epoch cannot be a negative number."
+    } else if state_epoch < 0 {
+        "The state epoch cannot be a negative number."
+    } else if !batches.iter().all(StateBatch::is_valid) {
+        "The state batch must have 0 <= firstOffset <= lastOffset, a non-negative delivery count and a known delivery \
+         state."
     } else {
-        Ok(())
-    }
+        return Ok(());
+    };
+    Err(ShareError::new(ErrorCode::InvalidRequest, message))
+}
+
+fn check_epoch(named: i32, known: i32, error: ErrorCode) -> Result<(), ErrorCode> {
+    if named < known { Err(error) } else { Ok(()) }
 }
 
 fn initialize(
@@ -232,6 +248,9 @@ fn update(
     if change.start_offset < stored.state.start_offset {
         change.start_offset = stored.state.start_offset;
         change.delivery_complete_count = stored.state.delivery_complete_count;
+    } else if change.start_offset == stored.state.start_offset {
+        // The count only grows until the start offset moves (apache/kafka#23112).
+        change.delivery_complete_count = change.delivery_complete_count.max(stored.state.delivery_complete_count);
     }
     change.batches = merge(&change.batches, change.start_offset);
     let mut changed = stored.clone();

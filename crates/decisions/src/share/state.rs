@@ -52,6 +52,14 @@ pub struct StateBatch {
     pub delivery_count: i16,
 }
 
+impl StateBatch {
+    pub(super) fn is_valid(&self) -> bool {
+        (0..=self.last_offset).contains(&self.first_offset)
+            && (AVAILABLE..=ARCHIVED).contains(&self.delivery_state)
+            && self.delivery_count >= 0
+    }
+}
+
 /// Converts a list of state batches to the type of another message. Each message has its own, with the same fields.
 #[macro_export]
 macro_rules! share_state_batches {

@@ -2,7 +2,9 @@
 //! or renews their locks. The response comes once that is stored in the share coordinator.
 
 use crate::api_common::leaders::Leaders;
-use crate::api_common::share_consumers::{ShareConsumer, acknowledgements, by_topic, check_member, leader_hint};
+use crate::api_common::share_consumers::{
+    ShareConsumer, acknowledgements, by_topic, check_member, connection, leader_hint,
+};
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
 use crate::share_fetch::CLOSE;
@@ -25,16 +27,18 @@ pub async fn handle(
     let key = check_member(cx, metadata, request.group_id.as_deref(), request.member_id.as_deref());
     let checked = key.and_then(|key| {
         let acknowledgements = acknowledgements!(request)?;
-        sharing.continue_session(&key, epoch).map(|()| (key, acknowledgements))
+        let connection = connection(cx, sharing)?;
+        sharing.continue_session(&key, epoch, connection)?;
+        Ok((key, acknowledgements, connection))
     });
-    let (key, acknowledgements) = match checked {
+    let (key, acknowledgements, connection) = match checked {
         Ok(checked) => checked,
         Err(error) => return ShareAcknowledgeResponse::failed(error.code()),
     };
     let mut consumer = ShareConsumer::new(cx, &image, sharing, key);
     let results = consumer.acknowledge(sharing, acknowledgements).await;
     if epoch == CLOSE {
-        sharing.close_session(&consumer.key);
+        sharing.close_session(connection);
     }
     let image = metadata.image();
     let mut leaders = Leaders::new(metadata, &cx.peer, &image);

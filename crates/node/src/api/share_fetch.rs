@@ -5,7 +5,7 @@
 
 use crate::api_common::leaders::Leaders;
 use crate::api_common::share_consumers::{
-    MAX_PARTITIONS, ShareConsumer, acknowledgements, by_topic, check_member, leader_hint,
+    MAX_PARTITIONS, ShareConsumer, acknowledgements, by_topic, check_member, connection, leader_hint,
 };
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
@@ -22,6 +22,8 @@ use ottla_types::clock::milliseconds;
 use ottla_types::{ErrorCode, PartitionKey};
 use std::collections::BTreeMap;
 
+/// The value of `share_acquire_mode` with which a fetch may exceed `max_records` to complete a batch.
+const BATCH_OPTIMIZED: i8 = 0;
 /// The value of `share_acquire_mode` with which `max_records` is a strict limit.
 const RECORD_LIMIT: i8 = 1;
 
@@ -50,7 +52,8 @@ async fn answer(
     let key = check_member(cx, metadata, request.group_id.as_deref(), request.member_id.as_deref())?;
     let mut acknowledgements = acknowledgements!(request)?;
     let forgotten = request.forgotten_topics_data.iter().map(|topic| topic.partitions.len());
-    if forgotten.sum::<usize>() > MAX_PARTITIONS {
+    let is_known_mode = matches!(request.share_acquire_mode, BATCH_OPTIMIZED | RECORD_LIMIT);
+    if forgotten.sum::<usize>() > MAX_PARTITIONS || request.max_records < 0 || !is_known_mode {
         return Err(ErrorCode::InvalidRequest);
     }
     let mut consumer = ShareConsumer::new(cx, &image, sharing, key);
@@ -69,17 +72,14 @@ async fn answer(
     if (request.is_renew_ack && wants_records) || (update.epoch == OPEN && !acknowledgements.is_empty()) {
         return Err(ErrorCode::InvalidRequest);
     }
-    let connection = cx
-        .peer
-        .kept(|| sharing.new_connection())
-        .ok_or(ErrorCode::UnknownServerError)?;
+    let connection = connection(cx, sharing)?;
     let due = sharing.update_session(&consumer.key, update, connection, &image)?;
     let storing = consumer.acknowledge(sharing, acknowledgements);
     let (mut sources, throttle_time_ms) = fetch(cx, coordinators, &mut consumer, request, due).await;
     sharing.finish_fetch(&consumer.key, &mut sources);
     let acknowledged = storing.await;
     if request.share_session_epoch == CLOSE {
-        sharing.close_session(&consumer.key);
+        sharing.close_session(connection);
     }
     Ok(ShareFetchResponse {
         throttle_time_ms,

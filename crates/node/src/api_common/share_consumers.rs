@@ -3,13 +3,14 @@
 use crate::api_common::leaders::Leaders;
 use crate::services::Metadata;
 use crate::session::context::Context;
-use crate::share_fetch::{MemberKey, PendingWrites, SharePartitionManager};
+use crate::share_fetch::{MemberKey, PendingWrites, ShareConnection, SharePartitionManager};
 use compact_str::CompactString;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
 use ottla_decisions::share::{Acknowledgement, ShareError, ShareKey, ShareSettings};
 use ottla_types::{ErrorCode, LeaderEpoch, NodeId, PartitionKey, Uuid};
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 /// Maximum length of a member id: that of a UUID with dashes.
 const MAX_MEMBER_ID_LENGTH: usize = 36;
@@ -52,6 +53,13 @@ macro_rules! acknowledgements {
 }
 
 pub(crate) use acknowledgements;
+
+/// The connection of this request, as share sessions know it.
+pub fn connection<'a>(cx: &'a Context, sharing: &Arc<SharePartitionManager>) -> Result<&'a ShareConnection, ErrorCode> {
+    cx.peer
+        .kept(|| sharing.new_connection())
+        .ok_or(ErrorCode::UnknownServerError)
+}
 
 /// Checks that share groups are switched on, and that the client may act as this member of this group.
 pub fn check_member(

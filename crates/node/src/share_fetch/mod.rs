@@ -15,7 +15,7 @@ mod term;
 
 pub use fetch::{FetchLimits, Source, fetch};
 pub use partition::{Lease, PendingWrites};
-pub use sessions::{CLOSE, Conditions, DuePartitions, MemberKey, OPEN, SessionUpdate};
+pub use sessions::{CLOSE, Conditions, DuePartitions, MemberKey, OPEN, SessionUpdate, ShareConnection};
 pub use state_client::StateClient;
 
 use crate::broker_pool::partitions::PartitionClient;

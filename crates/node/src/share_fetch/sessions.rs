@@ -1,7 +1,8 @@
 //! Share sessions: the partitions that a member reads from this broker.
 //!
 //! Each request raises the epoch of its session, and names only the partitions that it adds or removes. A session ends
-//! with a request that says so, or with its connection. The member's records are then released.
+//! with a request that says so, or with its connection. The member's records are then released. Only the connection
+//! that opened a session may use it, and a connection has at most one session (apache/kafka#24169).
 //!
 //! A fetch visits only the partitions that are due. The others have no records to deliver, and wake the session when
 //! that may have changed.
@@ -60,7 +61,9 @@ pub struct DuePartitions {
 #[derive(Default)]
 pub(super) struct Sessions {
     by_member: HashMap<MemberKey, Session>,
-    /// The number of the latest connection that has opened a session.
+    /// The member whose session each connection has.
+    by_connection: HashMap<u64, MemberKey>,
+    /// The number of the latest connection that has sent a request for a session.
     connections: u64,
 }
 
@@ -127,9 +130,39 @@ impl Session {
 }
 
 impl Sessions {
-    /// The session of a request that does not open one. Its epoch is raised, unless the request closes it.
-    fn continued(&mut self, key: &MemberKey, epoch: i32) -> Result<&mut Session, ErrorCode> {
-        let session = self.by_member.get_mut(key).ok_or(ErrorCode::ShareSessionNotFound)?;
+    /// Opens a session, which replaces an earlier one of the same member.
+    fn open(&mut self, key: &MemberKey, connection: u64, max: usize) -> Result<(), ErrorCode> {
+        if self.by_connection.get(&connection).is_some_and(|other| other != key) {
+            return Err(ErrorCode::ShareSessionNotFound);
+        }
+        if let Some(replaced) = self.by_member.remove(key) {
+            self.by_connection.remove(&replaced.connection);
+        }
+        if self.by_member.len() >= max {
+            return Err(ErrorCode::ShareSessionLimitReached);
+        }
+        let session = Session {
+            epoch: OPEN,
+            connection,
+            ..Session::default()
+        };
+        self.by_member.insert(key.clone(), session);
+        self.by_connection.insert(connection, key.clone());
+        Ok(())
+    }
+
+    /// Removes the session of a connection, if it has one.
+    fn close(&mut self, connection: u64) -> Option<(MemberKey, Session)> {
+        self.by_member.remove_entry(&self.by_connection.remove(&connection)?)
+    }
+
+    /// The session of a request. Its epoch is raised, unless the request closes it.
+    fn continued(&mut self, key: &MemberKey, epoch: i32, connection: u64) -> Result<&mut Session, ErrorCode> {
+        let own = self
+            .by_member
+            .get_mut(key)
+            .filter(|session| session.connection == connection);
+        let session = own.ok_or(ErrorCode::ShareSessionNotFound)?;
         if epoch == session.epoch {
             session.epoch = epoch.checked_add(1).unwrap_or(1);
         } else if epoch != CLOSE {
@@ -139,28 +172,26 @@ impl Sessions {
     }
 }
 
-/// Ends the sessions of a connection when it is dropped.
-pub struct SessionsOfConnection {
+/// Identifies a connection, and ends its session when it is dropped.
+pub struct ShareConnection {
     sharing: Weak<SharePartitionManager>,
     number: u64,
 }
 
-impl Drop for SessionsOfConnection {
+impl Drop for ShareConnection {
     fn drop(&mut self) {
         if let Some(sharing) = self.sharing.upgrade() {
-            let is_own = |_: &MemberKey, session: &mut Session| session.connection == self.number;
-            let ended: Vec<_> = sharing.sessions.lock().by_member.extract_if(is_own).collect();
-            ended.iter().for_each(|(key, session)| sharing.release(key, session));
+            sharing.close_session(self);
         }
     }
 }
 
 impl SharePartitionManager {
-    /// The value that a connection keeps from its first session on.
-    pub fn new_connection(self: &Arc<Self>) -> SessionsOfConnection {
+    /// The value that a connection keeps from its first request for a session on.
+    pub fn new_connection(self: &Arc<Self>) -> ShareConnection {
         let mut sessions = self.sessions.lock();
         sessions.connections += 1;
-        SessionsOfConnection {
+        ShareConnection {
             sharing: Arc::downgrade(self),
             number: sessions.connections,
         }
@@ -178,24 +209,15 @@ impl SharePartitionManager {
         &self,
         key: &MemberKey,
         update: SessionUpdate,
-        connection: &SessionsOfConnection,
+        connection: &ShareConnection,
         image: &Image,
     ) -> Result<DuePartitions, ErrorCode> {
         let max = (self.host.config)().values().int("group.share.max.share.sessions");
         let mut sessions = self.sessions.lock();
         if update.epoch == OPEN {
-            sessions.by_member.remove(key);
-            if sessions.by_member.len() >= usize::try_from(max).unwrap_or(0) {
-                return Err(ErrorCode::ShareSessionLimitReached);
-            }
-            let session = Session {
-                epoch: OPEN,
-                connection: connection.number,
-                ..Session::default()
-            };
-            sessions.by_member.insert(key.clone(), session);
+            sessions.open(key, connection.number, usize::try_from(max).unwrap_or(0))?;
         }
-        let session = sessions.continued(key, update.epoch)?;
+        let session = sessions.continued(key, update.epoch, connection.number)?;
         if update.epoch == CLOSE {
             return Ok(DuePartitions::default());
         }
@@ -211,11 +233,11 @@ impl SharePartitionManager {
     }
 
     /// Continues the session of a ShareAcknowledge.
-    pub fn continue_session(&self, key: &MemberKey, epoch: i32) -> Result<(), ErrorCode> {
+    pub fn continue_session(&self, key: &MemberKey, epoch: i32, connection: &ShareConnection) -> Result<(), ErrorCode> {
         if epoch == OPEN {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
-        self.sessions.lock().continued(key, epoch).map(drop)
+        self.sessions.lock().continued(key, epoch, connection.number).map(drop)
     }
 
     /// Lets the session keep the share partitions of a fetch, and drops the sources that need not be in the response.
@@ -241,15 +263,19 @@ impl SharePartitionManager {
         });
     }
 
-    /// Ends a session, and releases the records that its member has not acknowledged.
-    pub fn close_session(&self, key: &MemberKey) {
-        let session = self.sessions.lock().by_member.remove(key);
-        session.inspect(|session| self.release(key, session));
+    /// Ends the session of a connection, and releases the records that its member has not acknowledged.
+    pub fn close_session(&self, connection: &ShareConnection) {
+        let closed = self.sessions.lock().close(connection.number);
+        closed.inspect(|(key, session)| self.release(key, session));
     }
 
     /// Ends all sessions, because share groups were switched off.
     pub fn close_all_sessions(&self) {
-        let all = std::mem::take(&mut self.sessions.lock().by_member);
+        let all = {
+            let mut sessions = self.sessions.lock();
+            sessions.by_connection.clear();
+            std::mem::take(&mut sessions.by_member)
+        };
         all.iter().for_each(|(key, session)| self.release(key, session));
     }
 

@@ -95,6 +95,55 @@ fn requests_that_arrive_late_do_not_undo_progress() {
 }
 
 #[test]
+fn a_late_write_with_the_same_start_offset_does_not_lower_the_number_of_completed_records() {
+    let mut store = Store::new();
+    for (start_offset, delivery_complete_count, stored) in [(10, 5, 5), (10, 3, 5), (9, 8, 5), (10, 6, 6), (11, 2, 2)] {
+        let change = ShareState {
+            state_epoch: 1,
+            start_offset,
+            delivery_complete_count,
+            ..ShareState::ZERO
+        };
+        store.ask(StateOperation::Write(change)).unwrap();
+        let summary = store.ask(StateOperation::ReadSummary).unwrap();
+        assert_eq!(summary.delivery_complete_count, stored);
+    }
+}
+
+#[test]
+fn negative_epochs_are_rejected() {
+    let mut store = Store::new();
+    let errors = [
+        store.initialize(-1, 0).err(),
+        store.ask(StateOperation::Read(-1)).err(),
+        store.write(-1, 0, 0).err(),
+        store.write(1, -1, 0).err(),
+    ];
+    assert_eq!(errors, [Some(ErrorCode::InvalidRequest); 4]);
+}
+
+#[test]
+fn impossible_state_batches_are_rejected() {
+    let mut store = Store::new();
+    for (first_offset, last_offset, delivery_state, delivery_count) in
+        [(-1, 0, 0, 1), (5, 4, 0, 1), (0, 0, -1, 1), (0, 0, 5, 1), (0, 0, 0, -1)]
+    {
+        let batch = StateBatch {
+            first_offset,
+            last_offset,
+            delivery_state,
+            delivery_count,
+        };
+        let write = StateOperation::Write(ShareState {
+            state_epoch: 1,
+            batches: vec![batch],
+            ..ShareState::ZERO
+        });
+        assert_eq!(store.ask(write), Err(ErrorCode::InvalidRequest), "{batch:?}");
+    }
+}
+
+#[test]
 fn a_reset_that_arrives_after_its_repetition_changes_nothing() {
     let mut store = Store::new();
     store.initialize(2, 5).unwrap();
