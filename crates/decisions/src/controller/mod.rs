@@ -38,7 +38,7 @@ mod tokens;
 mod topics;
 
 pub use heartbeats::Note;
-pub use names::{InvalidTopicName, check_topic_name};
+pub use ottla_types::topics::{InvalidTopicName, check_topic_name};
 pub use placement::{UsableBroker, place};
 pub use random::Random;
 pub use refusal::Refusal;

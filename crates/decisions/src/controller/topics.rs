@@ -4,7 +4,7 @@ use crate::controller::{Action, Caller, Controller, MAX_RECORDS_PER_COMMAND, Mom
 use ottla_config::alter::{Change, Operation};
 use ottla_config::{Properties, describe};
 
-use crate::controller::names::check_topic_name;
+use crate::controller::check_topic_name;
 use crate::controller::placement::place;
 
 use crate::metadata::{ConfigResource, MetadataRecord, Partition};
