@@ -20,6 +20,8 @@ use ottla_messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use ottla_messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
 use ottla_messages::writer::Records;
 use ottla_records::batch::batches;
+use ottla_records::build::{BatchBuilder, BatchSpec};
+use ottla_records::compress::{Codec, Compression};
 use ottla_types::{ErrorCode, Uuid};
 
 const ACCEPT: i8 = 1;
@@ -452,17 +454,22 @@ fn records_that_a_group_gives_up_are_copied_to_a_dead_letter_topic_that_is_creat
     let copies = "errors.deadletterqueue.copy.record.enable";
     assert_eq!(client.set_config(GROUP, "g", copies, "true").unwrap(), 0);
     client.create_ready_topic("t", 1, &[]);
-    fill(&mut client);
+    // The second header is left over from an earlier dead letter, and must be replaced.
+    let headers = [("trace", "abc"), ("__dlq.errors.topic", "stale")];
+    let headers = headers.map(|(name, text)| (name.as_bytes(), Some(text.as_bytes())));
+    let mut batch = BatchBuilder::new(BatchSpec::default());
+    (0..4).for_each(|_| batch.push(ottla_system::date(), None, Some(b"job"), &headers));
+    client.append("t", 0, batch.finish(Compression::of(Codec::None)));
     coordinator(&mut client);
     rewind(&mut client);
     let mut consumer = Consumer::new(broker.client(), "a");
     assert_eq!(consumer.fetch(), [(0, 3, 1)]);
     consumer.acknowledge(&[RELEASE, ACCEPT, REJECT, ACCEPT]);
-    let rejected = "true t 0 2 g 1 Offset rejected by client.";
+    let rejected = "true abc t 0 2 g 1 Offset rejected by client.";
     assert_eq!(dead_letters(&mut client, 1), [rejected]);
     assert_eq!(consumer.fetch(), [(0, 0, 2)]);
     consumer.acknowledge(&[RELEASE]);
-    let exhausted = "true t 0 0 g 2 Offset delivery count exceeded the threshold.";
+    let exhausted = "true abc t 0 0 g 2 Offset delivery count exceeded the threshold.";
     assert_eq!(dead_letters(&mut client, 2), [rejected, exhausted]);
 }
 

@@ -7,6 +7,7 @@
 use crate::error::ConfigError;
 use crate::values::Values;
 use crate::{BrokerConfig, Properties, keys, value};
+use ottla_types::topics::check_topic_name;
 use std::collections::BTreeSet;
 
 /// The limits of a group key. `min` and `max` are names of broker keys.
@@ -218,10 +219,13 @@ pub fn validate(broker: &BrokerConfig, given: &Properties) -> Result<(), ConfigE
     }
     distinct_tags("streams.rack.aware.assignment.tags", given).or_else(refuse)?;
     let key = "errors.deadletterqueue.topic.name";
-    if values.text(key).is_some_and(|name| name.starts_with("__")) {
-        return refuse(format!("{key}: DLQ topic name must not start with '__'"));
+    match values.text(key) {
+        None | Some("") => Ok(()),
+        Some(name) if name.starts_with("__") => refuse(format!("{key}: DLQ topic name must not start with '__'")),
+        Some(name) => {
+            check_topic_name(name).or_else(|why| refuse(format!("{key}: DLQ topic name is not valid - {why}")))
+        }
     }
-    Ok(())
 }
 
 /// A parsed list has lost its duplicates, so this looks at the text.
@@ -321,6 +325,11 @@ mod tests {
                 "streams.num.standby.replicas",
                 "9",
                 "streams.num.standby.replicas must be less than or equal to group.streams.max.standby.replicas",
+            ),
+            (
+                "errors.deadletterqueue.topic.name",
+                "..",
+                "errors.deadletterqueue.topic.name: DLQ topic name is not valid - Topic name is invalid: '..' is not allowed",
             ),
             ("no.such.key", "9", "Unknown group config name: no.such.key"),
         ] {

@@ -44,9 +44,18 @@ pub struct Record<'a> {
 impl<'a> Record<'a> {
     /// Key and value of each header, in order.
     pub fn headers(&self) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> {
-        let mut rest = self.header_bytes;
-        (0..self.header_count).map_while(move |_| Some((nullable(&mut rest)??, nullable(&mut rest)?)))
+        decode_headers(self.header_bytes).take(self.header_count as usize)
     }
+
+    /// The headers as they are stored, without their number. `decode_headers` reads them.
+    pub fn encoded_headers(&self) -> &'a [u8] {
+        self.header_bytes
+    }
+}
+
+/// Returns the key and the value of each header in `Record::encoded_headers`.
+pub fn decode_headers(mut encoded: &[u8]) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+    std::iter::from_fn(move || Some((nullable(&mut encoded)??, nullable(&mut encoded)?)))
 }
 
 /// Fields of a record that validation needs. Keys and values are skipped.

@@ -24,7 +24,7 @@ pub struct DeadLetter {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetterTopic {
     pub name: CompactString,
-    /// Whether letters have the key and the value of their record, and not only headers.
+    /// Whether letters have the key, the value and the headers of their record, besides their own headers.
     pub copies_records: bool,
     pub largest_batch: usize,
 }

@@ -14,6 +14,7 @@ use ottla_decisions::share::{DEAD_LETTER_SWITCH, DeadLetter, DeadLetterTopic};
 use ottla_records::batch::batches;
 use ottla_records::build::{BatchBuilder, BatchSpec};
 use ottla_records::compress::{Codec, Compression};
+use ottla_records::reader::{Record, decode_headers};
 use ottla_system as system;
 use ottla_system::Instant;
 use ottla_types::{ErrorCode, Offset, PartitionId, Timestamp};
@@ -33,8 +34,29 @@ const MAX_LETTERS: usize = 500;
 /// Records of a batch that is larger than this when decompressed are not copied.
 const MAX_BATCH_BYTES: usize = 32 << 20;
 
-/// The key and the value of a record.
-type Content = (Option<Bytes>, Option<Bytes>);
+/// What a letter copies from its record.
+#[derive(Default)]
+struct Content {
+    key: Option<Bytes>,
+    value: Option<Bytes>,
+    /// They stay encoded until they are known to fit, because a list of many small headers takes far more memory.
+    encoded_headers: Bytes,
+}
+
+impl Content {
+    fn of(record: &Record<'_>) -> Content {
+        Content {
+            key: record.key.map(Bytes::copy_from_slice),
+            value: record.value.map(Bytes::copy_from_slice),
+            encoded_headers: Bytes::copy_from_slice(record.encoded_headers()),
+        }
+    }
+
+    fn size(&self) -> usize {
+        let parts = self.key.iter().chain(&self.value).chain([&self.encoded_headers]);
+        parts.map(Bytes::len).sum()
+    }
+}
 
 /// Sends the dead letters of a share partition until that has ended.
 pub(super) async fn forward(sharing: &SharePartitionManager, partition: &Arc<LedPartition>) {
@@ -148,22 +170,25 @@ impl LetterWriter {
                 }
             }
             let texts = self.headers(letter);
-            let headers = texts
+            let own = texts
                 .each_ref()
                 .map(|(name, text)| (name.as_bytes(), Some(text.as_bytes())));
             let bare: usize = texts.iter().map(|(name, text)| name.len() + text.len()).sum();
             // The lengths and deltas of a record and its headers take less than this.
             let bare = bare + 64;
-            let size =
-                |(key, value): &Content| bare + [key, value].into_iter().flatten().map(Bytes::len).sum::<usize>();
-            let content = contents.remove(&letter.offset).unwrap_or_default();
-            let room = self.room(&batch);
-            if size(&content) > room && !batch.is_empty() {
-                break;
+            let mut content = contents.remove(&letter.offset).unwrap_or_default();
+            if bare + content.size() > self.room(&batch) {
+                if !batch.is_empty() {
+                    break;
+                }
+                // The letter of a record that is too large for the topic has only its own headers.
+                content = Content::default();
             }
-            // The letter of a record that is too large for the topic has only headers.
-            let (key, value) = if size(&content) > room { (None, None) } else { content };
-            batch.push(self.now, key.as_deref(), value.as_deref(), &headers);
+            // A record that was a dead letter before must not keep the outdated headers of that letter.
+            let copied = decode_headers(&content.encoded_headers);
+            let copied = copied.filter(|(name, _)| own.iter().all(|(reserved, _)| reserved != name));
+            let headers = Vec::from_iter(copied.chain(own));
+            batch.push(self.now, content.key.as_deref(), content.value.as_deref(), &headers);
         }
         (batch.count() as usize, batch.finish(Compression::of(Codec::None)))
     }
@@ -206,8 +231,7 @@ impl LetterWriter {
         // If the batch is too large, its letters have no contents.
         let _ = batch.for_each_record(MAX_BATCH_BYTES, |record| {
             if let Some(content) = contents.get_mut(&record.offset) {
-                let copy = Bytes::copy_from_slice;
-                *content = (record.key.map(copy), record.value.map(copy));
+                *content = Content::of(&record);
             }
             true
         });
