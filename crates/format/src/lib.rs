@@ -45,16 +45,10 @@ impl World<'_> {
         })
     }
 
-    /// A random id that is not reserved. It does not begin with `-`, because that would look like an option on a
-    /// command line.
+    /// A random id. It is never a reserved one, because those lack the version bits.
     pub fn fresh_id(&mut self) -> ottla_types::Uuid {
-        loop {
-            let mut bytes = [0; 16];
-            (self.random)(&mut bytes);
-            let id = ottla_types::Uuid::from_random(bytes);
-            if !id.is_reserved() && !id.to_string().starts_with('-') {
-                return id;
-            }
-        }
+        let mut bytes = [0; 16];
+        (self.random)(&mut bytes);
+        ottla_types::Uuid::from_random(bytes)
     }
 }

@@ -11,11 +11,20 @@ impl Uuid {
     /// The topic id of `__cluster_metadata`; as a directory id it means "lost".
     pub const ONE: Uuid = Uuid([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
 
-    /// Makes a version-4 UUID from random bytes.
+    /// Makes a version-4 UUID from random bytes. Its text has no hyphen, so that it cannot be taken for an option on a
+    /// command line, and can be selected as one word (KAFKA-20072).
     pub fn from_random(mut bytes: [u8; 16]) -> Uuid {
         bytes[6] = (bytes[6] & 0x0f) | 0x40;
         bytes[8] = (bytes[8] & 0x3f) | 0x80;
-        Uuid(bytes)
+        let mut bits = u128::from_be_bytes(bytes);
+        // Each character stands for six bits, and 62 is the hyphen. Clearing its highest bit leaves the version and the
+        // variant intact.
+        for shift in (2..128).step_by(6) {
+            if (bits >> shift) & 63 == 62 {
+                bits ^= 32 << shift;
+            }
+        }
+        Uuid(bits.to_be_bytes())
     }
 
     /// Kafka reserves the first hundred ids for special meanings (none, lost, migrating …).
@@ -70,6 +79,12 @@ impl fmt::Debug for Uuid {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_random_uuid_has_no_hyphen() {
+        let hyphens = Uuid::parse("---------------------w").unwrap();
+        assert_eq!(Uuid::from_random(hyphens.0).to_string(), "eeeeeeeeSeeeeeeeeeeeew");
+    }
 
     #[test]
     fn a_uuid_reads_back_as_it_was_written() {

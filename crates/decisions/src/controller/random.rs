@@ -46,17 +46,10 @@ impl Random {
         }
     }
 
-    /// Returns an id that is not reserved and does not begin with a dash, because command-line tools would take that
-    /// for an option.
+    /// Returns a random id. It is never a reserved one, because those lack the version bits.
     pub fn uuid(&mut self) -> Uuid {
-        loop {
-            let bits = (u128::from(self.draw()) << 64) | u128::from(self.draw());
-            let id = Uuid::from_random(bits.to_be_bytes());
-            // The first six bits are the first character of the id in URL-safe Base64, where 62 is the dash.
-            if !id.is_reserved() && id.0[0] >> 2 != 62 {
-                return id;
-            }
-        }
+        let bits = (u128::from(self.draw()) << 64) | u128::from(self.draw());
+        Uuid::from_random(bits.to_be_bytes())
     }
 }
 
@@ -65,12 +58,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn random_ids_depend_only_on_the_seed_and_never_start_with_a_dash() {
+    fn random_ids_depend_only_on_the_seed_and_have_no_hyphen() {
         let (mut one, mut other) = (Random::new([7; 32]), Random::new([7; 32]));
         for _ in 0..1000 {
             let id = one.uuid();
             assert_eq!(id, other.uuid());
-            assert!(!id.to_string().starts_with('-'));
+            assert!(!id.to_string().contains('-'));
         }
     }
 }
