@@ -14,6 +14,8 @@ Of a help, only the commands and options are compared, because Ottla has its own
     prepare LINE             runs Kafka's tool for both letters
     running LINE             the same in the background; goes on after the first line of output
     member GROUP ID [TOPIC]  a member that reads this topic joins a streams group; without a topic, it leaves
+    fixed TICKET LINE        Kafka has changed the result since, with this bug fix. Each indented line that follows
+      PATTERN => TEXT        makes a part of that change in Kafka's result, which is then compared as usual
 """
 
 import contextlib
@@ -74,7 +76,7 @@ def test_commands_find_a_plain_broker_without_its_address(enter):
 
 
 def compare(file, toolbox):
-    lines = [line for line in file.read_text().splitlines() if line.strip() and not line.startswith("#")]
+    lines = [line for line in re.split(r"\n(?! )", file.read_text()) if line.strip() and not line.startswith("#")]
     differences = []
     with Comparison(toolbox) as comparison:
         comparison.start_cluster(lines.pop(0) if lines[0].startswith("brokers ") else "brokers 1")
@@ -85,10 +87,21 @@ def compare(file, toolbox):
                 for letter in LETTERS:
                     steps[keyword](rest, letter)
             else:
-                expected = comparison.run(comparison.kafka_tool, line, KAFKA_LETTER)
+                line, *changes = (rest.split(" ", 1)[1] if keyword == "fixed" else line).split("\n")
+                expected = with_fix(comparison.run(comparison.kafka_tool, line, KAFKA_LETTER), changes)
                 actual = comparison.run(comparison.ottla_tool, line, OTTLA_LETTER)
                 differences += difflib.unified_diff(expected, actual, f"Kafka: {line}", "Ottla", lineterm="", n=1)
     assert not differences, "\n".join(differences)
+
+
+def with_fix(result, changes):
+    """Returns what Kafka's tool would print with a bug fix. A change that does not apply is an error."""
+    text = "\n".join(result)
+    for change in changes:
+        pattern, replacement = change.split("=>")
+        text, count = re.subn(pattern.strip(), replacement.strip(), text, flags=re.MULTILINE)
+        assert count, f"Kafka's result lacks {pattern.strip()}:\n{text}"
+    return text.split("\n")
 
 
 class Comparison(contextlib.ExitStack):
