@@ -263,6 +263,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "search",
             "storage",
             "tier",
+            "transaction",
         ],
     ),
     ("images", &["broker", "client", "format", "tools"]),

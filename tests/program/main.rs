@@ -61,6 +61,7 @@ mod tiered;
 mod tls;
 mod tokens;
 mod tool_connections;
+mod tool_fixes;
 mod tool_output;
 mod transactions;
 mod unsupported_versions;

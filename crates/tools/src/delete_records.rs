@@ -1,7 +1,7 @@
 //! `kafka-delete-records`: deletes all records before the given offsets.
 //!
-//! This moves the log start offset of each partition forward (KIP-107). The result is printed for each partition, and a
-//! failed partition does not change the exit code.
+//! This moves the log start offset of each partition forward (KIP-107). The result is printed for each partition. The
+//! exit code is 1 if any partition has failed (KAFKA-21816).
 
 use crate::exit::ToolExit;
 use crate::options::Options;
@@ -60,6 +60,8 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let mut outcomes = delete(&mut client, &wanted).await;
     print_line("Records delete operation completed:");
     outcomes.sort_by(|(one, _), (other, _)| one.cmp(other));
+    let failed = outcomes.iter().filter(|(_, outcome)| outcome.is_err());
+    let failed = Vec::from_iter(failed.map(|(partition, _)| partition.to_string()));
     for (partition, outcome) in outcomes {
         print_line(match outcome {
             Ok(start) => format!("partition: {partition}\tlow_watermark: {start}"),
@@ -69,7 +71,13 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
             ),
         });
     }
-    Ok(())
+    if failed.is_empty() {
+        return Ok(());
+    }
+    let failed = failed.join(", ");
+    Err(ToolExit::failed(format!(
+        "Failed to delete records for partitions [{failed}]"
+    )))
 }
 
 /// Parses a file like `{"partitions": [{"topic": "t", "partition": 0, "offset": 5}], "version": 1}`. A partition may

@@ -5,6 +5,7 @@
 
 use crate::declared::MessageDeclaration;
 use bytes::Bytes;
+use ottla_decisions::transaction::TransactionStatus;
 use ottla_messages::declarations;
 use ottla_messages::wire::DecodeError;
 use ottla_text::json::Json;
@@ -64,14 +65,46 @@ pub fn read(topic: Topic, key: &[u8], value: Option<&[u8]>) -> Result<Internal, 
             if let (Topic::Transactions, Json::Object(fields)) = (topic, &mut json) {
                 fields.retain(|(name, _)| name != "lastProducerEpoch");
             }
+            name_transaction_status(&mut json);
             Some((version, json))
         }
     };
     Ok(Internal::Known { kind, key, value })
 }
 
+/// Replaces the number of a transaction's state with its name (KAFKA-20712). An unknown number becomes a string.
+fn name_transaction_status(value: &mut Json) {
+    if let Some(status) = value.field_mut("transactionStatus")
+        && let Json::Number(number) = status
+    {
+        let known = number.parse().ok().and_then(TransactionStatus::from_id);
+        *status = Json::text(known.map_or(number.as_str(), |known| known.name()));
+    }
+}
+
 /// Splits off the first two bytes: the record type of a key, or the version of a value.
 fn versioned(bytes: &[u8]) -> Option<(i16, Bytes)> {
     let (version, rest) = bytes.split_first_chunk::<2>()?;
     Some((i16::from_be_bytes(*version), Bytes::copy_from_slice(rest)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_state_of_a_transaction_is_shown_by_its_name() {
+        for (id, name) in [(4, "CompleteCommit"), (99, "99")] {
+            // Version 0: the producer and its timeout, the state, no partitions, and two timestamps.
+            let value = [&[0; 16][..], &[id], &[0; 20]].concat();
+            let record = read(Topic::Transactions, b"\0\0\0\x01x", Some(&value));
+            let Ok(Internal::Known {
+                value: Some((_, json)), ..
+            }) = record
+            else {
+                panic!("not a transaction");
+            };
+            assert_eq!(json.field("transactionStatus").unwrap().as_text().unwrap(), name);
+        }
+    }
 }

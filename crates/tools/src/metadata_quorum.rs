@@ -430,14 +430,14 @@ async fn remove(client: &mut Client, arguments: &Arguments, dry: bool) -> Result
     if !dry {
         remove_voter(client, &request).await.map_err(exception_of)?;
     }
-    let done = if dry { "DRY RUN of removing " } else { "Removed " };
+    let done = if dry { "DRY RUN of removing" } else { "Removed" };
     print_line(format_args!(
         "{done} KRaft controller {id} with directory id {directory}"
     ));
     Ok(())
 }
 
-/// `remove-controller --unregister` (KIP-1312). It prints what Kafka 4.4 does, whose first line has one blank less.
+/// `remove-controller --unregister` (KIP-1312).
 async fn remove_and_unregister(client: &mut Client, request: &RemoveRaftVoterRequest, dry: bool) -> Result<(), String> {
     let (id, directory) = (request.voter_id, request.voter_directory_id);
     let with_advice = |step: &str, failure: ClientError| {

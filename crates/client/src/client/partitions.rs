@@ -118,6 +118,19 @@ impl Client {
         Ok(leaders_in(&topics).collect())
     }
 
+    /// Like `leaders`, but leaves out topics that do not exist.
+    pub async fn existing_leaders(&mut self, topics: &BTreeSet<&str>) -> Result<Leaders, ClientError> {
+        if topics.is_empty() {
+            return Ok(Leaders::new());
+        }
+        let mut topics = self.topics("describeTopics", Some(topics)).await?.topics;
+        topics.retain(|topic| topic.error_code != ErrorCode::UnknownTopicOrPartition.code());
+        topics
+            .iter()
+            .try_for_each(|topic| ClientError::check(topic.error_code, None))?;
+        Ok(leaders_in(&topics).collect())
+    }
+
     /// Looks up the leader of a partition. Fails if the partition does not exist or has no leader.
     pub async fn leader(&mut self, partition: &TopicPartition) -> Result<NodeId, ClientError> {
         leader_of(partition, &self.leaders(&[partition.topic.as_str()].into()).await)

@@ -117,8 +117,7 @@ impl Formatter {
                     Problem::Record(format!("Could not read record at offset {offset} due to: {reason}"))
                 })?;
                 if let Some(json) = json {
-                    // Kafka's formatter does not end the line either.
-                    write!(output, "{json}")?;
+                    writeln!(output, "{json}")?;
                 }
                 Ok(())
             }

@@ -75,7 +75,7 @@ pub struct Row<'a> {
     pub partition: TopicPartition,
     /// `None` if the group has committed nothing for this partition.
     pub committed: Option<Committed>,
-    /// `None` if the partition has no leader.
+    /// `None` if the partition does not exist or has no leader.
     pub end: Option<i64>,
     pub member: Option<&'a Member>,
 }
@@ -112,14 +112,15 @@ async fn rows<'a>(client: &mut Client, group: &'a Group) -> Result<Vec<Row<'a>>,
     Ok(rows.collect())
 }
 
-/// Fetches the end offsets of partitions, except of those without a leader.
+/// Fetches the end offsets of the partitions that exist and have a leader. A member may still be assigned a deleted
+/// topic (KAFKA-17218).
 async fn ends(
     client: &mut Client,
     partitions: impl Iterator<Item = &TopicPartition> + Clone,
 ) -> Result<BTreeMap<TopicPartition, i64>, ToolExit> {
     let topics = partitions.clone().map(|partition| partition.topic.as_str()).collect();
-    let leaders = client.leaders(&topics).await.map_err(wrapped)?;
-    let led = partitions.filter(|partition| leaders.get(partition) != Some(&None));
+    let leaders = client.existing_leaders(&topics).await.map_err(wrapped)?;
+    let led = partitions.filter(|partition| leaders.get(partition).is_some_and(Option::is_some));
     let wanted = led.map(|partition| (partition.clone(), LATEST)).collect();
     let found = client.offsets(&wanted).await.map_err(wrapped)?;
     let ends = found

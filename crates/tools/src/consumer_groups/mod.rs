@@ -11,6 +11,7 @@ mod members;
 mod reset;
 
 pub use crate::consumer_groups::arguments::USAGE;
+use crate::consumer_groups::members::DescribeGroupError;
 use crate::exit::ToolExit;
 use crate::group_offsets::{OffsetsError, error};
 use crate::group_tool::connect;
@@ -22,6 +23,7 @@ use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_decisions::group::consumer::Pattern;
 use ottla_messages::list_groups_response::ListedGroup;
+use ottla_types::ErrorCode;
 use std::time::Duration;
 
 /// States that a consumer group may be in.
@@ -68,6 +70,15 @@ async fn act(options: &Options, format: Output) -> Result<(), ToolExit> {
         reset::run(&mut client, options, format).await
     } else {
         delete::offsets(&mut client, options).await
+    }
+}
+
+/// Returns true if a consumer group, or a classic group of any protocol, has this id.
+pub(crate) async fn exists(client: &mut Client, id: &str) -> Result<bool, ClientError> {
+    match members::describe(client, id).await {
+        Ok(_) | Err(DescribeGroupError::NoConsumers(_)) => Ok(true),
+        Err(DescribeGroupError::Refused(failure)) if failure.code == ErrorCode::GroupIdNotFound => Ok(false),
+        Err(DescribeGroupError::Refused(failure)) => Err(failure),
     }
 }
 

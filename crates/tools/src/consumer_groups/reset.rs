@@ -1,7 +1,7 @@
 //! `kafka-consumer-groups --reset-offsets`: changes the committed offsets of groups.
 //!
 //! For each group, `scope` selects the partitions and `target` computes their new offsets. They are committed only with
-//! `--execute`; otherwise they are just printed. Groups with active members are refused.
+//! `--execute`; otherwise they are just printed. Groups with active members are refused, and so are streams groups.
 
 use crate::consumer_groups::members::DescribeGroupError;
 use crate::consumer_groups::{ended, failed, json, members, selected_groups, wrapped};
@@ -10,7 +10,7 @@ use crate::group_offsets::error;
 use crate::group_offsets::reset::{NumberOptions, Offsets, check, exported, partitions_of, show, target};
 use crate::options::Options;
 use crate::output::Output;
-use crate::{java_order, output, print_line, progress};
+use crate::{java_order, output, print_line, progress, streams_groups};
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{Client, offsets};
 use ottla_types::ErrorCode;
@@ -24,6 +24,7 @@ pub async fn run(client: &mut Client, options: &Options, format: Output) -> Resu
     java_order::sort(&mut groups, java_order::DEFAULT_CAPACITY, |id| id);
     let count = groups.len();
     let mut errors = Vec::new();
+    let mut has_streams_group = false;
     for (id, number) in groups.into_iter().zip(1..) {
         let step = |what: &str, partitions: usize| {
             progress::show(format_args!("Group {number} of {count}: {what} {partitions} offsets"));
@@ -36,10 +37,9 @@ pub async fn run(client: &mut Client, options: &Options, format: Output) -> Resu
                 break;
             }
             Err(ended) => return Err(ended),
-            Ok(Err(ActiveGroup { state })) => {
-                let refusal = error(format_args!(
-                    "Assignments can only be reset if the group '{id}' is inactive, but the current state is {state}."
-                ));
+            Ok(Err(rejection)) => {
+                has_streams_group |= matches!(rejection, Rejection::StreamsGroup);
+                let refusal = rejection.message(&id);
                 match format {
                     Output::Text => print_line(refusal),
                     Output::Json => errors.push(refusal),
@@ -61,16 +61,34 @@ pub async fn run(client: &mut Client, options: &Options, format: Output) -> Resu
     } else {
         show(&reset)
     }
-    if errors.is_empty() {
-        Ok(())
-    } else {
+    if !errors.is_empty() {
         Err(ToolExit::failed(errors.concat()))
+    } else if has_streams_group {
+        Err(ToolExit::with(1))
+    } else {
+        Ok(())
     }
 }
 
-/// A group that cannot be reset because it has members.
-struct ActiveGroup {
-    state: String,
+/// Why a group cannot be reset.
+enum Rejection {
+    /// It has members, and is in this state.
+    Active(String),
+    /// Only `streams-groups` knows which offsets of a streams group may be changed (KAFKA-20454).
+    StreamsGroup,
+}
+
+impl Rejection {
+    fn message(&self, id: &str) -> String {
+        error(match self {
+            Rejection::Active(state) => format!(
+                "Assignments can only be reset if the group '{id}' is inactive, but the current state is {state}."
+            ),
+            Rejection::StreamsGroup => {
+                format!("Group '{id}' is a streams group. Use kafka-streams-groups.sh to reset its offsets.")
+            }
+        })
+    }
 }
 
 /// Computes the new offsets of a group, and commits them with `--execute`. `step` shows the progress.
@@ -80,13 +98,12 @@ async fn reset_group(
     id: &str,
     numbers: NumberOptions,
     step: impl Fn(&str, usize),
-) -> Result<Result<Offsets, ActiveGroup>, ToolExit> {
-    // A group that does not exist yet can be reset, too. Committing its offsets creates it.
-    if let Some(state) = state(client, id)
-        .await?
-        .filter(|state| state != "Empty" && state != "Dead")
-    {
-        return Ok(Err(ActiveGroup { state }));
+) -> Result<Result<Offsets, Rejection>, ToolExit> {
+    match state(client, id).await? {
+        Some(state) if state != "Empty" && state != "Dead" => return Ok(Err(Rejection::Active(state))),
+        None if streams_groups::exists(client, id).await.map_err(wrapped)? => return Ok(Err(Rejection::StreamsGroup)),
+        // A group that does not exist yet can be reset, too. Committing its offsets creates it.
+        _ => {}
     }
     let partitions = scope(client, options, id).await?;
     step("looking up", partitions.len());
@@ -99,7 +116,7 @@ async fn reset_group(
     Ok(Ok(offsets))
 }
 
-/// Returns the state of a group, or `None` if the group does not exist yet.
+/// Returns the state of a group, or `None` if there is no consumer group with this id.
 async fn state(client: &mut Client, id: &str) -> Result<Option<String>, ToolExit> {
     match members::describe(client, id).await {
         Ok(group) => Ok(Some(group.state)),

@@ -135,7 +135,7 @@ pub fn named_partitions(options: &Options, text: &str) -> Result<Vec<TopicPartit
 /// Checks that all partitions exist and have leaders.
 pub async fn check(client: &mut Client, partitions: &[TopicPartition]) -> Result<(), OffsetsError> {
     let topics = partitions.iter().map(|partition| partition.topic.as_str()).collect();
-    let leaders: Leaders = client.leaders(&topics).await.map_err(wrapped)?;
+    let leaders: Leaders = client.existing_leaders(&topics).await.map_err(wrapped)?;
     let names = |wrong: &dyn Fn(&TopicPartition) -> bool| {
         let wrong = partitions.iter().filter(|partition| wrong(partition));
         wrong.map(TopicPartition::to_string).collect::<Vec<_>>().join(",")

@@ -23,6 +23,7 @@ use ottla_messages::describe_share_group_offsets_response::{
 };
 use ottla_messages::share_group_describe_request::ShareGroupDescribeRequest;
 use ottla_messages::share_group_describe_response::DescribedGroup;
+use ottla_types::ErrorCode;
 use std::collections::BTreeMap;
 
 const TOOL: GroupTool = GroupTool {
@@ -66,6 +67,15 @@ async fn described(client: &mut Client, id: &str) -> Result<DescribedGroup, Clie
     let group = answer.groups.into_iter().next().unwrap_or_default();
     ClientError::check(group.error_code, group.error_message.as_deref())?;
     Ok(group)
+}
+
+/// Returns true if a share group has this id.
+pub(crate) async fn exists(client: &mut Client, id: &str) -> Result<bool, ClientError> {
+    match described(client, id).await {
+        Ok(_) => Ok(true),
+        Err(failure) if matches!(failure.code, ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion) => Ok(false),
+        Err(failure) => Err(failure),
+    }
 }
 
 /// The start offset and the lag of each share partition of a group. Partitions with an error are left out.

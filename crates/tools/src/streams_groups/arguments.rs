@@ -26,7 +26,7 @@ pub const USAGE: Usage = Usage {
             ALL_GROUPS,
             option("--input-topic <NAME[:N,...]>",
                 "A topic or some of its partitions, to reset or delete offsets; can be repeated"),
-            option("--all-input-topics", "All partitions of source topics for which the group has an offset"),
+            option("--all-input-topics", "All partitions of the application's source topics"),
         ]),
         section("Listing and describing", &[
             option("--offsets", "Describe the lag (the default)"),
@@ -43,6 +43,10 @@ pub const USAGE: Usage = Usage {
         ]),
         GENERAL,
     ],
+    notes: "\
+--shift-by and --to-current skip partitions that have no committed offset. To set
+offsets before the first start of an application, use --input-topic or --from-file.
+A reset exits with 1 if any selected group gets no new offsets.",
     examples: &[
         ("Show the members of an application and their tasks",
          "ottla streams-groups --bootstrap-server localhost:9092 --describe --group counter --members"),
@@ -107,6 +111,7 @@ fn check_reset(options: &Options) -> Result<(), ToolExit> {
     }
     check_reset_mode(options)?;
     check_scope(options, "reset-offsets")?;
+    options.exclude("all-input-topics", &["input-topic"])?;
     check_scenarios(options)
 }
 
@@ -114,6 +119,11 @@ fn check_reset(options: &Options) -> Result<(), ToolExit> {
 fn check_internal_topics(options: &Options) -> Result<(), ToolExit> {
     let (resets, executes) = (options.has("reset-offsets"), options.has("execute"));
     if !options.has("delete-all-internal-topics") {
+        refuse_if(
+            options,
+            options.has("delete-internal-topic") && options.has("delete"),
+            "Option [delete-internal-topic] can't be used with [delete]. Use [delete-all-internal-topics] instead.",
+        )?;
         return refuse_if(
             options,
             options.has("delete-internal-topic") && !(resets && executes),

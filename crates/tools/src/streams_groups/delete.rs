@@ -6,7 +6,7 @@ use crate::group_offsets::delete::Outcomes;
 use crate::group_offsets::{delete, error};
 use crate::group_tool::quoted;
 use crate::options::Options;
-use crate::streams_groups::{TOOL, described, input_partitions, internal_topics};
+use crate::streams_groups::{TOOL, committed_inputs, described, internal_topics, wrapped};
 use crate::{java_exceptions, java_order, print_line};
 use ottla_client::client::Client;
 use ottla_messages::list_groups_response::ListedGroup;
@@ -113,7 +113,8 @@ pub async fn offsets(client: &mut Client, options: &Options) -> Result<(), ToolE
     let group = options.text("group")?.unwrap_or_default();
     let mut outcomes = Outcomes::new();
     let partitions = if options.has("all-input-topics") {
-        input_partitions(client, group).await?.into_iter().collect()
+        let group = described(client, group).await.map_err(wrapped)?;
+        committed_inputs(client, &group).await?.into_iter().collect()
     } else {
         delete::wanted(client, options, options.texts("input-topic"), &mut outcomes).await?
     };

@@ -4,25 +4,30 @@ use crate::exit::ToolExit;
 use crate::group_offsets::error;
 use crate::group_tool::coordinator;
 use crate::options::Options;
-use crate::streams_groups::{DESCRIBE_CALL, TOOL, described, exception_of, subtopologies, wrapped};
+use crate::streams_groups::{DESCRIBE_CALL, TOOL, described, exception_of, is_read, subtopologies, wrapped};
 use crate::table::widest;
-use crate::{java_order, print_line};
+use crate::{java_order, print_error, print_line};
 use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
 use ottla_client::client::{Client, offsets};
 use ottla_messages::streams_group_describe_response::{Assignment, DescribedGroup, Member};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Offsets are printed unless `--members` or `--state` is given. A group without members has only a state.
+/// Offsets are printed unless `--members` or `--state` is given.
 pub async fn run(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let verbose = options.has("verbose");
     for id in TOOL.selected_groups(client, options).await? {
         let group = described(client, &id).await.map_err(exception_of)?;
+        match group.group_state.as_str() {
+            "Dead" => print_line(error(format_args!("Streams group '{id}' does not exist."))),
+            "Empty" => print_error(format_args!("\nStreams group '{id}' has no active members.")),
+            _ => {}
+        }
         if options.has("state") {
             show_state(client, &group, verbose).await?;
-        } else if !group.members.is_empty() && options.has("members") {
-            show_members(&group, verbose);
-        } else if !group.members.is_empty() {
+        } else if !options.has("members") {
             show_offsets(client, &group, verbose).await?;
+        } else if !group.members.is_empty() {
+            show_members(&group, verbose);
         }
     }
     Ok(())
@@ -32,11 +37,6 @@ async fn show_state(client: &mut Client, group: &DescribedGroup, verbose: bool) 
     let id = group.group_id.as_str();
     let (node, address) = coordinator(client, DESCRIBE_CALL, id).await.map_err(exception_of)?;
     let coordinator = format!("{address} ({node})");
-    match group.group_state.as_str() {
-        "Dead" => print_line(error(format_args!("Streams group '{id}' does not exist."))),
-        "Empty" => print_line(error(format_args!("Streams group '{id}' has no active members."))),
-        _ => {}
-    }
     let ids = widest([id]);
     let coordinators = coordinator.chars().count().max(25);
     let line = |[id, coordinator, state, epoch, target, members]: [&str; 6]| {
@@ -137,13 +137,31 @@ fn tasks(prefix: &str, assignment: &Assignment) -> String {
     text
 }
 
-/// Prints the lag of each partition that an active task reads. Without a committed offset, the whole log counts as lag.
+/// Prints the lag of each partition that an active task reads, or for which the application has committed an offset
+/// (KAFKA-21591). Without a committed offset, the whole log counts as lag.
 async fn show_offsets(client: &mut Client, group: &DescribedGroup, verbose: bool) -> Result<(), ToolExit> {
-    let mut partitions = active_partitions(client, group).await?;
+    let committed = offsets::committed(client, &group.group_id).await.map_err(wrapped)?;
+    let mut wanted = active_partitions(group);
+    wanted.extend(
+        committed
+            .keys()
+            .filter(|partition| is_read(group, &partition.topic))
+            .cloned(),
+    );
+    // A topic may have been deleted, or have fewer partitions than its subtopology has tasks.
+    let topics = wanted.iter().map(|partition| partition.topic.as_str()).collect();
+    let existing = client
+        .existing_leaders(&topics)
+        .await
+        .map_err(exception_of)?
+        .into_keys();
+    let mut partitions = Vec::from_iter(existing.filter(|partition| wanted.contains(partition)));
+    if partitions.is_empty() {
+        return Ok(());
+    }
     java_order::sort_partitions(&mut partitions, |partition| partition);
     let starts = look_up(client, &partitions, EARLIEST).await?;
     let ends = look_up(client, &partitions, LATEST).await?;
-    let committed = offsets::committed(client, &group.group_id).await.map_err(wrapped)?;
     let id = group.group_id.as_str();
     let ids = widest([id]);
     let topics = widest(partitions.iter().map(|partition| partition.topic.as_str()));
@@ -183,8 +201,8 @@ async fn show_offsets(client: &mut Client, group: &DescribedGroup, verbose: bool
     Ok(())
 }
 
-/// The partitions that the active tasks read. A topic may have fewer partitions than its subtopology has tasks.
-async fn active_partitions(client: &mut Client, group: &DescribedGroup) -> Result<Vec<TopicPartition>, ToolExit> {
+/// The partitions that the active tasks read, if they exist.
+fn active_partitions(group: &DescribedGroup) -> BTreeSet<TopicPartition> {
     let mut partitions = BTreeSet::new();
     for entry in group.members.iter().flat_map(|member| &member.assignment.active_tasks) {
         for subtopology in subtopologies(group).filter(|known| known.subtopology_id == entry.subtopology_id) {
@@ -199,9 +217,7 @@ async fn active_partitions(client: &mut Client, group: &DescribedGroup) -> Resul
             }
         }
     }
-    let topics = partitions.iter().map(|partition| partition.topic.as_str()).collect();
-    let existing = client.leaders(&topics).await.map_err(exception_of)?.into_keys();
-    Ok(existing.filter(|partition| partitions.contains(partition)).collect())
+    partitions
 }
 
 /// `which` is `EARLIEST` or `LATEST`.

@@ -21,6 +21,7 @@ use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{Client, offsets};
 use ottla_messages::streams_group_describe_request::StreamsGroupDescribeRequest;
 use ottla_messages::streams_group_describe_response::{DescribedGroup, StreamsGroupDescribeResponse, Subtopology};
+use ottla_types::ErrorCode;
 use std::fmt::Display;
 
 const TOOL: GroupTool = GroupTool {
@@ -81,6 +82,22 @@ async fn described(client: &mut Client, id: &str) -> Result<DescribedGroup, Clie
     Ok(group)
 }
 
+/// Returns true if a streams group has this id.
+pub(crate) async fn exists(client: &mut Client, id: &str) -> Result<bool, ClientError> {
+    match described(client, id).await {
+        Ok(_) => Ok(true),
+        Err(failure) if failure.code == ErrorCode::GroupIdNotFound => Ok(false),
+        // Streams groups still exist after their feature was switched off. Old brokers cannot filter by the type.
+        Err(failure) if failure.code == ErrorCode::UnsupportedVersion => {
+            let groups = client.groups(&[], &[]).await?;
+            Ok(groups
+                .get(id)
+                .is_some_and(|group| group.group_type.eq_ignore_ascii_case(TOOL.group_type)))
+        }
+        Err(failure) => Err(failure),
+    }
+}
+
 fn subtopologies(group: &DescribedGroup) -> impl Iterator<Item = &Subtopology> {
     group
         .topology
@@ -92,11 +109,19 @@ fn is_source(group: &DescribedGroup, topic: &str) -> bool {
     subtopologies(group).any(|subtopology| subtopology.source_topics.iter().any(|source| source == topic))
 }
 
-/// The partitions that `--all-input-topics` means: those of source topics for which the group has committed an offset.
-async fn input_partitions(client: &mut Client, id: &str) -> Result<Vec<TopicPartition>, ToolExit> {
-    let group = described(client, id).await.map_err(wrapped)?;
-    let committed = offsets::committed(client, id).await.map_err(wrapped)?.into_keys();
+/// Returns true if the application reads this topic, either as a source topic or as a repartition topic.
+fn is_read(group: &DescribedGroup, topic: &str) -> bool {
+    let mut repartitioned = subtopologies(group).flat_map(|subtopology| &subtopology.repartition_source_topics);
+    is_source(group, topic) || repartitioned.any(|repartitioned| repartitioned.name == topic)
+}
+
+/// The partitions of source topics for which the group has committed an offset.
+async fn committed_inputs(client: &mut Client, group: &DescribedGroup) -> Result<Vec<TopicPartition>, ToolExit> {
+    let committed = offsets::committed(client, &group.group_id)
+        .await
+        .map_err(wrapped)?
+        .into_keys();
     Ok(committed
-        .filter(|partition| is_source(&group, &partition.topic))
+        .filter(|partition| is_source(group, &partition.topic))
         .collect())
 }

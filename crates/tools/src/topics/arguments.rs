@@ -229,7 +229,7 @@ fn read_configs(texts: &[&str]) -> Result<Properties, ToolExit> {
     let mut configs = Properties::new();
     for text in texts {
         match text.split('=').map(str::trim).collect::<Vec<_>>()[..] {
-            [name, value] if !value.is_empty() => {
+            [name, value] => {
                 configs.insert(name.to_owned(), value.to_owned());
             }
             _ => {

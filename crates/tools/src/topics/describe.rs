@@ -139,6 +139,8 @@ impl PartitionFilter {
         min: usize,
         alive: &[NodeId],
     ) -> bool {
+        // Brokers never require more replicas than a partition has (KAFKA-21377).
+        let min = min.min(partition.replicas.len());
         let in_sync = partition.isr.len();
         let led = partition.leader >= 0;
         self.under_replicated && replication_factor(partition, moving) > in_sync

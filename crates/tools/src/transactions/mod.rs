@@ -21,6 +21,7 @@ use ottla_messages::list_transactions_request::ListTransactionsRequest;
 use ottla_messages::{describe_transactions_response as described, list_transactions_response as listed};
 use ottla_system as system;
 use ottla_types::{ErrorCode, NodeId};
+use std::collections::BTreeSet;
 use std::path::Path;
 
 #[rustfmt::skip]
@@ -139,7 +140,15 @@ async fn listings(
                 .map(|transaction| (broker, transaction)),
         );
     }
-    Ok(found)
+    Ok(once_per_id(found))
+}
+
+/// While a coordinator moves, two brokers may list the same id. The broker with the lowest id counts (KAFKA-21835).
+fn once_per_id(mut found: Vec<(NodeId, listed::TransactionState)>) -> Vec<(NodeId, listed::TransactionState)> {
+    found.sort_by_key(|(broker, _)| *broker);
+    let mut seen = BTreeSet::new();
+    found.retain(|(_, transaction)| seen.insert(transaction.transactional_id.clone()));
+    found
 }
 
 async fn list(client: &mut Client, arguments: &Arguments) -> Result<(), ToolExit> {
@@ -234,4 +243,22 @@ async fn describe(client: &mut Client, arguments: &Arguments) -> Result<(), Tool
         ],
     ]);
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_id_that_two_brokers_list_is_kept_with_the_lower_broker() {
+        let listing = |(broker, id): (NodeId, &str)| {
+            let transaction = listed::TransactionState {
+                transactional_id: id.into(),
+                ..Default::default()
+            };
+            (broker, transaction)
+        };
+        let found = [(2, "moving"), (2, "other"), (1, "moving")].map(listing);
+        assert_eq!(once_per_id(found.to_vec()), [(1, "moving"), (2, "other")].map(listing));
+    }
 }
