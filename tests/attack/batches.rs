@@ -128,13 +128,23 @@ fn highly_compressed_batches_from_many_clients_do_not_delay_others() {
     }
 }
 
-/// A small batch whose records all claim the same offset, so the broker has to rewrite it.
-fn with_equal_offsets(count: i32) -> Bytes {
-    // Length, attributes, timestamp and offset deltas, no key, an empty value, no headers.
-    let record = [12, 0, 0, 0, 1, 0, 0];
-    let body = compress(Compression::of(Codec::Gzip), &record.repeat(count as usize)).unwrap();
+/// A valid batch with less than one byte for each record.
+fn with_empty_records(count: i32) -> Bytes {
+    let mut records = Vec::with_capacity(10 * count as usize);
+    for offset_delta in 0..count {
+        let zigzag = 2 * offset_delta;
+        let (low, second) = (zigzag as u8 | 128, (zigzag >> 7) as u8 | 128);
+        let (third, high) = ((zigzag >> 14) as u8 | 128, (zigzag >> 21) as u8);
+        // Length, attributes, timestamp delta, offset delta in four bytes, no key, an empty value, no headers.
+        records.extend_from_slice(&[18, 0, 0, low, second, third, high, 1, 0, 0]);
+    }
+    let fastest = Compression {
+        codec: Codec::Zstd,
+        level: Some(1),
+    };
+    let body = compress(fastest, &records).unwrap();
     let mut header = BatchHeader::parse(&plain_batch("r", 1, 10)).unwrap();
-    header.set_codec(Codec::Gzip);
+    header.set_codec(Codec::Zstd);
     (header.count, header.last_offset_delta) = (count, count - 1);
     header.length = (HEADER_SIZE - LOG_OVERHEAD + body.len()) as i32;
     header.crc = crc32c::crc32c_append(header.crc_of_fields(), &body);
@@ -146,11 +156,11 @@ fn batches_of_millions_of_records_delay_neither_other_producers_nor_shutdown() {
     let folder = TestFolder::make();
     let broker = Start::on(&folder.join("data")).start();
     let mut client = broker.client();
-    client.create_ready_topic("t", 1, &[]);
+    client.create_ready_topic("t", 1, &[("max.message.bytes", "20000000")]);
     let mut honest = BatchBuilder::new(BatchSpec::default());
     honest.push(FIRST_TIMESTAMP, None, Some(&vec![0; 5 << 20]), &[]);
     let honest = honest.finish(Compression::of(Codec::Gzip));
-    let request = produce("t", with_equal_offsets(10_000_000));
+    let request = produce("t", with_empty_records(10_000_000));
     let send = |_| {
         let mut stream = TcpStream::connect(broker.address()).unwrap();
         stream.write_all(&request).unwrap();

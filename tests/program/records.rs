@@ -1,9 +1,12 @@
 //! Console producer and consumer while brokers are killed and users interrupt them.
 
 use crate::support::cluster::Cluster;
+use crate::support::log::plain_batch;
 use crate::support::waiting::{TIMEOUT, wait_until};
 use crate::support::{Start, TestFolder};
 use ottla_messages::metadata_response::MetadataResponse;
+use ottla_records::header::{BatchHeader, CRC_START, HEADER_SIZE};
+use ottla_types::ErrorCode;
 use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Command, Stdio};
@@ -277,4 +280,33 @@ fn a_consumer_continues_at_its_position_when_the_coordinator_dies() {
     assert!(producer.wait().unwrap().success());
     consumer.kill().unwrap();
     consumer.wait().unwrap();
+}
+
+/// A consumer continues after the offset of the last record that it has read. So if this batch were stored, consumers
+/// would skip the records of other producers up to offset 51.
+#[test]
+fn a_batch_with_a_wrong_offset_delta_is_rejected_and_hides_no_other_records() {
+    let folder = TestFolder::make();
+    let broker = Start::on(folder.path()).start();
+    let mut client = broker.client();
+    client.create_ready_topic("t", 1, &[]);
+    client.append("t", 0, plain_batch("before", 1, 1));
+
+    let mut bytes = plain_batch("wrong", 1, 1).to_vec();
+    // The delta follows the record's length, attributes and timestamp. As a zigzag varint, 100 means 50.
+    bytes[HEADER_SIZE + 3] = 100;
+    let mut header = BatchHeader::parse(&bytes).unwrap();
+    header.crc = crc32c::crc32c(&bytes[CRC_START..]);
+    bytes[..HEADER_SIZE].copy_from_slice(&header.to_bytes());
+    let rejected = client.produce("t", 0, bytes.into()).unwrap();
+    assert_eq!(rejected.error_code, ErrorCode::InvalidRecord.code());
+    assert_eq!(
+        rejected.record_errors[0].batch_index_error_message.as_deref(),
+        Some("Record 0 has offset delta 50 but expected 0 in topic partition t-0")
+    );
+
+    client.append("t", 0, plain_batch("after", 2, 1));
+    let all = ["--partition", "0", "--offset", "earliest", "--max-messages", "3"];
+    let read = tool("console-consumer", broker.port, &all).output().unwrap();
+    assert_eq!(String::from_utf8_lossy(&read.stdout), "before/0/\nafter/0/\nafter/1/\n");
 }

@@ -255,6 +255,8 @@ struct Check<'a> {
 
 /// What a single record must satisfy.
 enum RecordRule {
+    /// The offset deltas are 0, 1, 2 and so on. Consumers would skip other records after a larger one.
+    OffsetDeltaIsIndex,
     HasKey,
     TimestampInRange,
     HasCreateTime,
@@ -264,8 +266,6 @@ enum RecordRule {
 struct Walk {
     first_timestamp: Timestamp,
     max_timestamp: Timestamp,
-    /// Whether the offset deltas are 0, 1, 2 and so on. A batch that keeps its compression is refused if they are not.
-    offsets_in_order: bool,
     /// Decompressed size of the records.
     size: u64,
 }
@@ -360,11 +360,6 @@ impl Check<'_> {
         };
         let walk = self.walk(source, target.codec)?;
         if source == target.codec {
-            if source != Codec::None && !walk.offsets_in_order {
-                // Kafka fails with an exception here, so its code is that of an unknown error.
-                let message = "the offsets in a compressed batch are not consecutive";
-                return Err(Rejection::new(ErrorCode::UnknownServerError, message).into());
-            }
             return Ok(self.in_place(body, &walk));
         }
         if (walk.size + self.work_on_records()).saturating_mul(target.cost()) > self.max {
@@ -455,7 +450,6 @@ impl Check<'_> {
         let mut walk = Walk {
             first_timestamp: NO_TIMESTAMP,
             max_timestamp: NO_TIMESTAMP,
-            offsets_in_order: true,
             size: self.batch.body.len() as u64,
         };
         let mut errors = RecordErrors::default();
@@ -470,20 +464,24 @@ impl Check<'_> {
                 walk.first_timestamp = timestamp;
             }
             walk.max_timestamp = walk.max_timestamp.max(timestamp);
-            walk.offsets_in_order &= record.offset_delta == index;
-            if let Some(rule) = self.broken_rule(&record, timestamp) {
+            if let Some(rule) = self.broken_rule(&record, index, timestamp) {
                 let sizes = (record.key_size, record.value_size);
-                let (code, message) = self.record_error(rule, record.offset_delta, timestamp, sizes, kind);
+                let (code, message) = self.record_error(rule, index, record.offset_delta, timestamp, sizes, kind);
                 errors.push(code, index, message);
+                if errors.is_full() {
+                    break;
+                }
             }
         }
         errors.verdict().map(|()| walk)
     }
 
     #[inline(always)]
-    fn broken_rule(&self, record: &Skimmed, timestamp: Timestamp) -> Option<RecordRule> {
+    fn broken_rule(&self, record: &Skimmed, index: i32, timestamp: Timestamp) -> Option<RecordRule> {
         let rules = self.rules;
-        if rules.compacted && record.key_size < 0 {
+        if record.offset_delta != index {
+            Some(RecordRule::OffsetDeltaIsIndex)
+        } else if rules.compacted && record.key_size < 0 {
             Some(RecordRule::HasKey)
         } else if self.origin == Origin::Client && !rules.log_append_time && timestamp != NO_TIMESTAMP {
             // Negative for a timestamp in the future.
@@ -501,6 +499,7 @@ impl Check<'_> {
     fn record_error(
         &self,
         rule: RecordRule,
+        index: i32,
         offset_delta: i32,
         timestamp: Timestamp,
         (key, value): (i32, i32),
@@ -508,6 +507,13 @@ impl Check<'_> {
     ) -> (ErrorCode, String) {
         let offset = (self.batch.header.base_offset).wrapping_add(i64::from(offset_delta));
         match rule {
+            RecordRule::OffsetDeltaIsIndex => {
+                let message = format!(
+                    "Record {index} has offset delta {offset_delta} but expected {index} in topic partition {}",
+                    self.partition
+                );
+                (ErrorCode::InvalidRecord, message)
+            }
             RecordRule::HasKey => {
                 let message = format!(
                     "Compacted topic cannot accept message without key in topic partition {}",
@@ -666,16 +672,13 @@ fn crc_with_new_fields(old: &BatchHeader, new: &BatchHeader, body_length: usize)
     crc32c::crc32c_combine(new.crc_of_fields(), 0, body_length) ^ body_part
 }
 
-/// Maximum number of invalid records in a response, because a batch can contain millions.
-const MAX_NAMED: usize = 1_000;
+/// Validation stops after this many invalid records, as in Kafka. A batch can contain millions.
+const MAX_RECORD_ERRORS: usize = 3;
 
-/// The errors of all records in a batch.
+/// The errors of the records in a batch.
 #[derive(Default)]
 struct RecordErrors {
-    /// The first `MAX_NAMED` errors.
     found: Vec<RecordError>,
-    /// Number of all errors, including those that are not in `found`.
-    count: usize,
     /// One invalid timestamp makes the whole batch fail with INVALID_TIMESTAMP instead of INVALID_RECORD.
     invalid_timestamp: bool,
 }
@@ -683,10 +686,11 @@ struct RecordErrors {
 impl RecordErrors {
     fn push(&mut self, code: ErrorCode, index: i32, message: String) {
         self.invalid_timestamp |= code == ErrorCode::InvalidTimestamp;
-        self.count += 1;
-        if self.found.len() < MAX_NAMED {
-            self.found.push(RecordError { index, message });
-        }
+        self.found.push(RecordError { index, message });
+    }
+
+    fn is_full(&self) -> bool {
+        self.found.len() >= MAX_RECORD_ERRORS
     }
 
     fn verdict(self) -> Result<(), Rejection> {
@@ -697,13 +701,15 @@ impl RecordErrors {
             let message = "One or more records have been rejected due to invalid timestamp";
             (ErrorCode::InvalidTimestamp, message.to_string())
         } else {
-            let shown = self.found.iter().take(3);
-            let shown: Vec<String> = shown
+            let shown: Vec<String> = self
+                .found
+                .iter()
                 .map(|error| format!("RecordError(batchIndex={}, message='{}')", error.index, error.message))
                 .collect();
             let message = format!(
-                "One or more records have been rejected due to {} record errors in total, and only showing the first three errors at most: [{}]",
-                self.count,
+                "One or more records have been rejected due to {}{} record errors in total, and only showing the first {MAX_RECORD_ERRORS} errors at most: [{}]",
+                if self.is_full() { "at least " } else { "" },
+                self.found.len(),
                 shown.join(", ")
             );
             (ErrorCode::InvalidRecord, message)
@@ -931,6 +937,46 @@ mod tests {
         }
     }
 
+    /// A batch of records without key and value, which have these offset deltas.
+    fn batch_with_deltas(codec: Codec, deltas: &[i8]) -> Bytes {
+        let record = |delta: &i8| [12, 0, 0, ((delta << 1) ^ (delta >> 7)) as u8, 1, 1, 0];
+        let plain: Vec<u8> = deltas.iter().flat_map(record).collect();
+        let body = compress::compress(Compression::of(codec), &plain).unwrap();
+        let header = batch(codec, &vec![NOW; deltas.len()]).slice(..HEADER_SIZE);
+        with(&[&header[..], &body].concat().into(), |header| {
+            header.length = (HEADER_SIZE - LOG_OVERHEAD + body.len()) as i32;
+        })
+    }
+
+    #[test]
+    fn offset_deltas_must_count_up_from_zero_with_any_compression() {
+        for source in [Codec::None, Codec::Gzip] {
+            for target in [None, Some(Codec::None), Some(Codec::Zstd)] {
+                let rules = BatchRules {
+                    compression: target.map(Compression::of),
+                    ..rules()
+                };
+                assert!(judged(&batch_with_deltas(source, &[0, 1, 2]), &rules).is_ok());
+                for (deltas, invalid) in [([0, 60, 2], &[1][..]), ([-1, 1, 2], &[0]), ([0, 2, 1], &[1, 2])] {
+                    let rejection = judged(&batch_with_deltas(source, &deltas), &rules).unwrap_err();
+                    let indexes = Vec::from_iter(rejection.records.iter().map(|error| error.index));
+                    assert_eq!((rejection.code, &indexes[..]), (ErrorCode::InvalidRecord, invalid));
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn validation_stops_after_three_invalid_records() {
+        let rejection = judged(&batch_with_deltas(Codec::None, &[0; 10]), &rules()).unwrap_err();
+        assert_eq!(rejection.records.len(), 3);
+        assert_eq!(
+            rejection.records[2].message,
+            "Record 3 has offset delta 0 but expected 3 in topic partition t-0"
+        );
+        assert!(rejection.message.contains("due to at least 3 record errors in total"));
+    }
+
     #[test]
     fn limits_for_clients_do_not_apply_to_batches_of_the_coordinators() {
         let bytes = batch(Codec::None, &[NOW - 1]);
@@ -956,7 +1002,7 @@ mod tests {
         assert_eq!(
             rejection.client_message(),
             Some(
-                "One or more records have been rejected due to 1 record errors in total, and only showing the first three errors at most: [RecordError(batchIndex=0, message='Compacted topic cannot accept message without key in topic partition t-0')]"
+                "One or more records have been rejected due to 1 record errors in total, and only showing the first 3 errors at most: [RecordError(batchIndex=0, message='Compacted topic cannot accept message without key in topic partition t-0')]"
             )
         );
     }

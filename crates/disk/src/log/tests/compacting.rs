@@ -837,7 +837,10 @@ fn wrong_offset_deltas_do_not_make_a_round_end_beyond_the_log() {
     let checksum = crc32c::crc32c(&bytes[21..]);
     bytes[17..21].copy_from_slice(&checksum.to_be_bytes());
     let world = compacted();
-    world.append(&bytes.into()).unwrap();
+    // Clients cannot append such a batch, but a leader that runs Kafka 4.3.1 may have accepted it.
+    bytes[12..16].copy_from_slice(&0_i32.to_be_bytes());
+    world.log.append_as_follower(&bytes.into(), 0, NOW).unwrap();
+    world.log.advance_high_watermark(20);
     world.log.delete_records(19).unwrap();
     assert_eq!(world.roll_and_clean().end, 20);
 }
