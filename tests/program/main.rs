@@ -65,6 +65,7 @@ mod tool_fixes;
 mod tool_output;
 mod transactions;
 mod unsupported_versions;
+mod voter_addresses;
 
 #[allow(dead_code, reason = "other tests need more of it")]
 #[path = "../support/mod.rs"]

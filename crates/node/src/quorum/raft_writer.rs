@@ -190,14 +190,7 @@ impl RaftWriter {
             }
             Leadership::Local(epoch) => {
                 self.term = Some(Term::begin(&shared, epoch).await?);
-                shared.identity.endpoints.first().map(|endpoint| Leader {
-                    id: shared.config.node_id,
-                    epoch,
-                    address: Address {
-                        host: endpoint.host.to_string(),
-                        port: endpoint.port.into(),
-                    },
-                })
+                shared.as_leader(&shared.core.lock().replica, epoch)
             }
         };
         if let Some(Leader { id, epoch, address }) = &leader {

@@ -15,6 +15,7 @@ use crate::quorum::raft_writer::{OrderedAction, RaftWriter};
 use crate::quorum::store_error::StoreError;
 use compact_str::CompactString;
 use ottla_config::BrokerConfig;
+use ottla_config::voters::Address;
 use ottla_decisions::metadata::{Endpoint, Image, VersionRange};
 use ottla_decisions::raft::replica::{Action, Event, Now, Replica, Request, Response, Settings, Status, Ticket};
 use ottla_decisions::raft::requests::Requester;
@@ -331,6 +332,22 @@ impl Shared {
         {
             self.set_leader(epoch, Some(Leader { id, epoch, address }));
         }
+        // The leader's own address in the voter set can change during its epoch.
+        let is_this_node = |known: &Option<Leader>| {
+            known
+                .as_ref()
+                .is_some_and(|known| (known.id, known.epoch) == (self.config.node_id, epoch))
+        };
+        if is_this_node(&self.leader.borrow()) {
+            let current = self.as_leader(&core.replica, epoch);
+            self.leader.send_if_modified(|known| {
+                let has_moved = is_this_node(known) && *known != current;
+                if has_moved {
+                    *known = current;
+                }
+                has_moved
+            });
+        }
         self.first_end
             .send_if_modified(|known| std::mem::replace(known, told) != told);
         // Most steps move the deadline further away. Then the timer may as well fire early.
@@ -339,6 +356,21 @@ impl Shared {
             core.timer = deadline;
             drop(self.outgoing.send(Outgoing::TimerChanged));
         }
+    }
+
+    /// Returns this node as the leader. The broker in this process connects to the address in the voter set, because
+    /// the quorum has tested that one, and `advertised.listeners` may be wrong.
+    pub fn as_leader(&self, replica: &Replica, epoch: LeaderEpoch) -> Option<Leader> {
+        let id = self.config.node_id;
+        let advertised = self.identity.endpoints.first()?;
+        let voter = replica.voters().get(id).filter(|_| replica.status().kraft_version > 0);
+        let mut stored = voter.into_iter().flat_map(|voter| &voter.endpoints);
+        let (host, port) = match stored.find(|stored| stored.name.eq_ignore_ascii_case(&advertised.listener)) {
+            Some(stored) => (stored.host.to_string(), stored.port.into()),
+            None => (advertised.host.to_string(), advertised.port.into()),
+        };
+        let address = Address { host, port };
+        Some(Leader { id, epoch, address })
     }
 
     /// Tells the rest of the node who leads this epoch, unless it knows the leader of a later one.

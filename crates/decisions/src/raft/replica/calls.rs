@@ -20,6 +20,8 @@ pub enum Lane {
     OwnEntry,
     /// The leader's ApiVersions request to a node that is to become a voter.
     NewVoter,
+    /// The leader's BeginQuorumEpoch request that tests a new address of this voter.
+    NewAddress(NodeId),
 }
 
 /// A request in flight.
@@ -38,7 +40,7 @@ struct Backoff {
     until: Uptime,
 }
 
-/// The state of all lanes. There is one lane for each voter, and three more.
+/// The state of all lanes. There are two lanes for each voter, and three more.
 #[derive(Debug, Default)]
 pub struct Calls {
     last_id: u64,

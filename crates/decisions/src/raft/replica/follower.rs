@@ -96,6 +96,9 @@ impl Replica {
 
     pub(super) fn fetch_failed(&mut self, call: &Call, failure: CallError) {
         let was_leader = self.leader_address().as_ref() == Some(&call.to);
+        if was_leader && self.switch_leader_address() {
+            return;
+        }
         if let Role::Follower(following) = &mut self.role {
             following.ask_elsewhere = was_leader;
         }

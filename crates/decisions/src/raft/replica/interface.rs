@@ -106,8 +106,10 @@ impl Event {
     pub fn may_change_voters(&self) -> bool {
         match self {
             Event::Request { request, .. } => request.may_change_voters(),
-            // The last step of AddRaftVoter.
-            Event::Response(_, response) => matches!(response, Ok(Response::ApiVersions(_))),
+            // The last steps of AddRaftVoter and of UpdateRaftVoter.
+            Event::Response(_, response) => {
+                matches!(response, Ok(Response::ApiVersions(_) | Response::BeginQuorumEpoch(_)))
+            }
             _ => false,
         }
     }

@@ -12,6 +12,7 @@ use crate::raft::replica::outbox::Durability;
 use crate::raft::replica::quorum_epoch::Resigning;
 use crate::raft::replica::roles::{Election, Role};
 use crate::raft::replica::rules::{Rule, is_switched_on};
+use crate::raft::replica::update_voter::PendingUpdate;
 use crate::raft::replica::voters::{key_of, stands_for};
 use crate::raft::replica::{Replica, Shutdown};
 use bytes::Bytes;
@@ -32,6 +33,10 @@ pub struct Leading {
     pub observers: Observers,
     pub waiting: Vec<WaitingFetch>,
     pub change: Option<VoterChange>,
+    /// The entries of voters whose new addresses are being tested.
+    pub updates: BTreeMap<NodeId, PendingUpdate>,
+    /// When the leader next checks its own address in the voter set. `None` if no more checks are needed.
+    pub check_entry_at: Option<Uptime>,
 }
 
 /// The leader's view of another voter.
@@ -105,10 +110,14 @@ impl Replica {
             observers: Observers::default(),
             waiting: Vec::new(),
             change: None,
+            updates: BTreeMap::new(),
+            check_entry_at: Some(self.now()),
         })));
         // The snapshot that formatting wrote is never served, so the first leader copies its voters into the log.
         let recorded = self.log.voters().map(|voters| voters.encode());
-        let updated = recorded.as_ref().and_then(|voters| voters.updated(&self.own_entry()));
+        let updated = recorded
+            .as_ref()
+            .and_then(|voters| voters.updated(&self.own_entry_with_tested_address()));
         let voter_set = updated.or(recorded.filter(|_| self.log.voters_offset() == Some(-1)));
         let elected = Elected {
             leader: self.id(),
@@ -203,6 +212,7 @@ impl Replica {
     pub(super) fn lead(&mut self) {
         self.advance_high_watermark();
         self.continue_voter_change();
+        self.test_own_address();
         self.answer_waiting_fetches();
         if self.shutdown != Shutdown::NotAsked || self.is_removed() {
             self.resign();
@@ -292,6 +302,9 @@ impl Replica {
         }
         if let Some(change) = leading.change {
             self.end_voter_change(&change, Err(ErrorCode::NotLeaderOrFollower.into()));
+        }
+        for update in leading.updates.into_values() {
+            self.end_update(update, ErrorCode::NotLeaderOrFollower);
         }
     }
 }

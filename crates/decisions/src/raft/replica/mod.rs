@@ -49,6 +49,8 @@
 //! - A leader sends only flushed records, and resigns if a flush hangs.
 //! - A removed voter can be elected until it knows that its removal is committed.
 //! - A new voter must have been caught up within the last seconds, not at any time.
+//! - A voter's new address is tested with BeginQuorumEpoch instead of ApiVersions, and so is the leader's own.
+//! - A follower that does not reach the leader at the address that it announces tries the one in the voter set.
 //! - Two leaders in one epoch cause a warning, and the message is refused. Kafka ends its process.
 //! - The only voter ignores higher epochs while it leads.
 //! - A candidate that restarts does not continue its election.
@@ -99,6 +101,8 @@ pub struct Replica {
     election: Election,
     /// Where the leader of this epoch listens, according to messages. The voter set fills the gaps.
     leader_endpoints: Vec<Endpoint>,
+    /// An address that a leader has announced, and at which it did not answer. Its address in the voter set is used.
+    avoided_address: Option<Address>,
     role: Role,
     /// The end of the role's election timeout or fetch timeout.
     role_until: Uptime,
@@ -151,6 +155,7 @@ impl Replica {
             committed: log.latest_snapshot().map_or(0, |id| id.end_offset),
             log,
             leader_endpoints: Vec::new(),
+            avoided_address: None,
             role: Role::Unattached,
             role_until: now.uptime,
             role_changed: false,
@@ -269,7 +274,7 @@ impl Replica {
             Request::DescribeQuorum(describe) => Ok(Some(self.describe(describe))),
             Request::AddRaftVoter(add) => Ok(self.add_voter(ticket, add)),
             Request::RemoveRaftVoter(remove) => Ok(self.remove_voter(ticket, remove)),
-            Request::UpdateRaftVoter(update) => Ok(Some(self.update_voter(listener, update))),
+            Request::UpdateRaftVoter(update) => Ok(self.update_voter(ticket, listener, update)),
             // The replica only sends this request. The node answers it, because it knows all APIs and features.
             Request::ApiVersions(_) => Err(ErrorCode::InvalidRequest),
         };
@@ -282,6 +287,9 @@ impl Replica {
         match (call.lane, response, response.error()) {
             (Lane::OwnEntry, _, _) => self.own_entry_answered(call, response),
             (Lane::NewVoter, Response::ApiVersions(versions), ErrorCode::None) => self.new_voter_answered(versions),
+            (Lane::NewAddress(id), Response::BeginQuorumEpoch(begun), ErrorCode::None) => {
+                self.new_address_answered(call, id, begun);
+            }
             (Lane::Fetch, Response::Fetch(fetched), ErrorCode::None) => self.fetched(call, fetched)?,
             (Lane::Fetch, Response::FetchSnapshot(part), ErrorCode::None) => self.snapshot_fetched(call, part),
             (Lane::Voter(id), Response::Vote(vote), ErrorCode::None) => self.vote_answered(id, vote),
@@ -302,6 +310,7 @@ impl Replica {
             (Lane::Voter(_), CallError::UnsupportedVersion) => self.skip_pre_vote(),
             (Lane::OwnEntry, CallError::UnsupportedVersion) => self.stop_reporting(),
             (Lane::NewVoter, _) => self.new_voter_unreachable(),
+            (Lane::NewAddress(id), _) => self.new_address_failed(call, id),
             (Lane::Voter(_) | Lane::OwnEntry, _) => {}
         }
     }

@@ -52,7 +52,7 @@ impl Replica {
         }
     }
 
-    fn begin_request(&self, voter: &Voter) -> Request {
+    pub(super) fn begin_request(&self, voter: &Voter) -> Request {
         use begin::LeaderEndpoint;
         let claim = begin::PartitionData {
             partition_index: 0,

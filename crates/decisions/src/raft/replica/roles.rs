@@ -2,6 +2,7 @@
 
 use crate::raft::observers::ReplicaKey;
 use crate::raft::quorum_state::QuorumState;
+use crate::raft::replica::calls::Lane;
 use crate::raft::replica::election::Ballot;
 use crate::raft::replica::follower::Following;
 use crate::raft::replica::interface::{Action, Leadership, RoleName, Write};
@@ -86,7 +87,13 @@ impl Replica {
             Role::Resigned(_) if is_running && self.timer.is_due(self.role_until) => self.leave_own_epoch(),
             Role::Resigned(_) => self.announce_resignation(),
             Role::Prospective(_) if self.timer.is_due(self.role_until) => self.follow_or_wait(),
-            _ if may_stand && self.timer.is_due(self.role_until) => self.become_prospective(),
+            role if may_stand && self.timer.is_due(self.role_until) => {
+                // A fetch to an address that drops all packets has not failed yet when the fetch timeout ends.
+                if matches!(role, Role::Follower(_)) && self.calls.free_at(Lane::Fetch).is_none() {
+                    self.switch_leader_address();
+                }
+                self.become_prospective();
+            }
             Role::Prospective(_) | Role::Candidate(_) => self.ask_for_votes(),
             Role::Unattached => self.fetch(),
             Role::Follower(_) => {
@@ -234,8 +241,31 @@ impl Replica {
         if leader == self.id() {
             return on_listener(&self.settings.endpoints, listener);
         }
-        on_listener(&self.leader_endpoints, listener)
-            .or_else(|| on_listener(&self.voters().get(leader)?.endpoints, listener))
+        let announced = on_listener(&self.leader_endpoints, listener);
+        let stored = || on_listener(&self.voters().get(leader)?.endpoints, listener);
+        if self.avoided_address.is_some() && self.avoided_address == address_on(&self.leader_endpoints, listener) {
+            stored().or(announced)
+        } else {
+            announced.or_else(stored)
+        }
+    }
+
+    /// Returns the address that the voter set has for this node.
+    pub(super) fn voter_address(&self, id: NodeId) -> Option<Address> {
+        address_on(&self.voters().get(id)?.endpoints, &self.settings.listener)
+    }
+
+    /// Called when the leader has not answered. If it announces another address than the voter set has, then either it
+    /// has moved or its `advertised.listeners` is wrong, so the follower alternates between both. Returns true if the
+    /// address in the voter set is tried next.
+    pub(super) fn switch_leader_address(&mut self) -> bool {
+        let announced = address_on(&self.leader_endpoints, &self.settings.listener);
+        let stored = self.election.leader.and_then(|leader| self.voter_address(leader));
+        if announced.is_none() || stored.is_none() || announced == stored {
+            return false;
+        }
+        self.avoided_address = announced.filter(|announced| self.avoided_address.as_ref() != Some(announced));
+        self.avoided_address.is_some()
     }
 
     /// The address of the leader, if that is another node.

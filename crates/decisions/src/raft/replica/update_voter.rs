@@ -2,27 +2,60 @@
 //!
 //! Voters report their directory ids, endpoints and versions. A dynamic quorum writes them into the log. The leader of
 //! a static quorum keeps them in memory, and the upgrade makes the first voter set of them.
+//!
+//! Votes are sent to the addresses in the voter set, so wrong ones could prevent all further elections. The leader
+//! therefore accepts a new address only after it has reached the voter there (KAFKA-20661). It sends BeginQuorumEpoch,
+//! which names the node and its directory, so that another controller at that address cannot pass the test. That
+//! happens if several hosts advertise `localhost`.
 
 use crate::raft::entries::LATEST_KRAFT_VERSION;
 use crate::raft::epoch::{self, VoterSet};
 use crate::raft::replica::Replica;
-use crate::raft::replica::interface::{Action, ChangeRefused, Now};
+use crate::raft::replica::calls::{Call, Lane};
+use crate::raft::replica::interface::{Action, ChangeRefused, Now, Ticket};
 use crate::raft::replica::membership::{FEATURE, supports};
-use crate::raft::replica::messages::{Response, convert_endpoints};
+use crate::raft::replica::messages::{Response, convert_endpoints, only_partition};
 use crate::raft::replica::roles::Role;
-use crate::raft::replica::voters::{Voters, key_of};
+use crate::raft::replica::voters::{Voters, address_on, key_of, on_listener};
+use compact_str::CompactString;
+use ottla_config::voters::Address;
+use ottla_messages::begin_quorum_epoch_response::BeginQuorumEpochResponse;
 use ottla_messages::update_raft_voter_request::UpdateRaftVoterRequest;
 use ottla_messages::update_raft_voter_response::{CurrentLeader, UpdateRaftVoterResponse};
 use ottla_messages::voters_record::{Endpoint, KRaftVersionFeature, Voter};
-use ottla_types::{ErrorCode, LeaderEpoch, Uuid};
+use ottla_types::{ErrorCode, LeaderEpoch, NodeId, Uuid};
+use std::net::IpAddr;
+
+/// A new entry of a voter, while the leader tests its address. Other changes of the voter set do not wait for that.
+pub struct PendingUpdate {
+    voter: Voter,
+    /// The UpdateRaftVoter request and its listener. `None` for the leader's own entry.
+    request: Option<(Ticket, CompactString)>,
+}
 
 impl Replica {
-    /// The response does not wait for the commit. The voter repeats the request until it finds its entry in the log.
-    pub(super) fn update_voter(&mut self, listener: &str, request: &UpdateRaftVoterRequest) -> Response {
-        let error = self
-            .apply_update(request)
-            .err()
-            .map_or(ErrorCode::None, |refused| refused.code);
+    /// Returns `None` if the response has to wait for the test of a new address. It never waits for the commit: the
+    /// voter repeats the request until it finds its entry in the log.
+    pub(super) fn update_voter(
+        &mut self,
+        ticket: Ticket,
+        listener: &str,
+        request: &UpdateRaftVoterRequest,
+    ) -> Option<Response> {
+        let voter = match self.check_update(request) {
+            Ok(voter) => voter,
+            Err(refused) => return Some(self.update_response(listener, refused.code)),
+        };
+        let Some(address) = self.new_address(&voter) else {
+            self.store_entry(voter);
+            return Some(self.update_response(listener, ErrorCode::None));
+        };
+        let request = Some((ticket, listener.into()));
+        self.test_address(address, PendingUpdate { voter, request });
+        None
+    }
+
+    fn update_response(&self, listener: &str, error: ErrorCode) -> Response {
         let hint = self.hint(listener);
         let endpoint = hint.endpoints.into_iter().next().unwrap_or_default();
         Response::UpdateRaftVoter(UpdateRaftVoterResponse {
@@ -37,7 +70,8 @@ impl Replica {
         })
     }
 
-    fn apply_update(&mut self, request: &UpdateRaftVoterRequest) -> Result<(), ChangeRefused> {
+    /// Returns the entry that the request asks for.
+    fn check_update(&mut self, request: &UpdateRaftVoterRequest) -> Result<Voter, ChangeRefused> {
         self.settings.check_cluster(request.cluster_id.as_ref())?;
         self.check_leader(request.current_leader_epoch)?;
         let voter = Voter {
@@ -58,20 +92,122 @@ impl Replica {
         }
         // Kafka's followers send this request in place of a fetch.
         self.note_contact(key);
+        self.check_entry_may_change(&voter)?;
+        Ok(voter)
+    }
+
+    fn check_entry_may_change(&self, voter: &Voter) -> Result<(), ChangeRefused> {
         self.check_no_change_is_open()?;
-        if !self.voters().contains(key) {
+        if !self.voters().contains(key_of(voter)) {
             return Err(ErrorCode::VoterNotFound.into());
         }
+        Ok(())
+    }
+
+    fn store_entry(&mut self, voter: Voter) {
         if let Some(voters) = self.log.voters() {
             if let Some(updated) = voters.encode().updated(&voter) {
                 self.append_voters(&updated);
             }
         } else if let Role::Leader(leading) = &mut self.role
-            && let Some(follower) = leading.follower(key)
+            && let Some(follower) = leading.follower(key_of(&voter))
         {
             follower.reported = Some(voter);
         }
-        Ok(())
+    }
+
+    /// Returns the address of this entry if the voter set has another one.
+    fn new_address(&self, voter: &Voter) -> Option<Address> {
+        let address = address_on(&voter.endpoints, &self.settings.listener);
+        address.filter(|address| self.voter_address(voter.voter_id).as_ref() != Some(address))
+    }
+
+    /// Starts the test, which replaces an earlier one for the same voter.
+    fn test_address(&mut self, address: Address, update: PendingUpdate) {
+        let id = update.voter.voter_id;
+        if let Some(earlier) = self.take_update(id) {
+            self.end_update(earlier, ErrorCode::RequestTimedOut);
+        }
+        self.call(Lane::NewAddress(id), address, self.begin_request(&update.voter));
+        if let Role::Leader(leading) = &mut self.role {
+            leading.updates.insert(id, update);
+        }
+    }
+
+    pub(super) fn new_address_answered(&mut self, call: &Call, id: NodeId, response: &BeginQuorumEpochResponse) {
+        if only_partition!(response).is_none_or(|answer| answer.error_code != 0) {
+            return self.new_address_failed(call, id);
+        }
+        let Some(update) = self.take_update(id) else { return };
+        // Another change may have begun during the test.
+        let checked = self.check_entry_may_change(&update.voter);
+        let stored = checked.map(|()| self.store_entry(update.voter.clone()));
+        self.end_update(update, stored.err().map_or(ErrorCode::None, |refused| refused.code));
+    }
+
+    pub(super) fn new_address_failed(&mut self, call: &Call, id: NodeId) {
+        let Some(update) = self.take_update(id) else { return };
+        let Address { host, port } = &call.to;
+        self.outbox.warn(format!(
+            "Controller {id} advertises {host}:{port}, but does not answer there. The voter set keeps its previous \
+             address. Check advertised.listeners of that controller."
+        ));
+        self.end_update(update, ErrorCode::RequestTimedOut);
+    }
+
+    fn take_update(&mut self, id: NodeId) -> Option<PendingUpdate> {
+        self.calls.reset(Lane::NewAddress(id));
+        match &mut self.role {
+            Role::Leader(leading) => leading.updates.remove(&id),
+            _ => None,
+        }
+    }
+
+    pub(super) fn end_update(&mut self, update: PendingUpdate, error: ErrorCode) {
+        if let Some((ticket, listener)) = update.request {
+            let response = self.update_response(&listener, error);
+            self.outbox.push_ordered(Action::Reply(ticket, response));
+        }
+    }
+
+    /// Returns the entry that a leader may write for itself without a test. It has the address from the voter set,
+    /// unless there is no other voter that depends on it.
+    pub(super) fn own_entry_with_tested_address(&self) -> Voter {
+        let mut entry = self.own_entry();
+        let listener = &self.settings.listener;
+        let stored = self.voters().get(self.id()).filter(|_| self.voters().iter().len() > 1);
+        if let Some(stored) = stored.and_then(|voter| on_listener(&voter.endpoints, listener))
+            && let Some(own) = entry
+                .endpoints
+                .iter_mut()
+                .find(|own| own.name.eq_ignore_ascii_case(listener))
+        {
+            (own.host, own.port) = (stored.host.clone(), stored.port);
+        }
+        entry
+    }
+
+    /// Tests the leader's own address from time to time, as long as the voter set has another one.
+    pub(super) fn test_own_address(&mut self) {
+        let Role::Leader(leading) = &self.role else { return };
+        let is_ready = self.kraft_version() > 0 && leading.high_watermark.is_some();
+        if !is_ready || !leading.check_entry_at.is_some_and(|at| self.timer.is_due(at)) {
+            return;
+        }
+        let voter = self.own_entry();
+        // The leader reaches itself at a loopback address, but voters on other hosts would not.
+        let mut addresses = self.voters().ids().into_iter().filter_map(|id| self.voter_address(id));
+        let is_one_host = addresses.all(|address| is_loopback(&address));
+        let address = self.new_address(&voter);
+        let address = address.filter(|address| self.is_voter() && (is_one_host || !is_loopback(address)));
+        let again_at = self.now() + self.settings.request_timeout_ms.max(1);
+        if let Role::Leader(leading) = &mut self.role {
+            leading.check_entry_at = address.is_some().then_some(again_at);
+        }
+        if let Some(address) = address {
+            self.test_address(address, PendingUpdate { voter, request: None });
+            self.timer.is_due(again_at);
+        }
     }
 
     /// Checks whether UpdateFeatures may set kraft.version to this level. Returns the voter set that the upgrade would
@@ -95,7 +231,7 @@ impl Replica {
         if self.settings.requester.directory == Uuid::ZERO {
             return Err(invalid("the directory of the metadata log has no id".to_owned()));
         }
-        let mut voters = vec![self.own_entry()];
+        let mut voters = vec![self.own_entry_with_tested_address()];
         for (id, follower) in &leading.followers {
             let reported = follower.reported.clone().filter(|voter| supports(voter, level));
             voters.push(reported.ok_or_else(|| invalid(format!("voter {id} has not reported that it supports it")))?);
@@ -112,4 +248,8 @@ impl Replica {
         }
         Ok(self.finish_step())
     }
+}
+
+fn is_loopback(address: &Address) -> bool {
+    address.host.eq_ignore_ascii_case("localhost") || address.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }

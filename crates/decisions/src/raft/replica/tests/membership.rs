@@ -176,7 +176,11 @@ fn voters_change_only_on_an_established_leader_and_one_at_a_time() {
         ),
         (
             "while updating",
-            after(update(key(2), 1, 1)),
+            {
+                let mut node = after(update(key(2), 1, 1));
+                node.answer(2, begun(1, 0));
+                node
+            },
             ErrorCode::RequestTimedOut,
         ),
     ] {
@@ -194,7 +198,7 @@ fn voters_change_only_on_an_established_leader_and_one_at_a_time() {
 
 #[test]
 fn an_open_change_ends_with_its_timeout_or_with_the_lead() {
-    for request in [add_voter(key(3)), remove_voter(key(1))] {
+    for request in [add_voter(key(3)), remove_voter(key(1)), update(key(1), 9094, 1)] {
         let mut node = leader();
         node.ask(request.clone());
         node.sleep(REQUEST_TIMEOUT);
@@ -233,37 +237,112 @@ fn a_leader_that_removes_itself_leads_until_the_others_have_committed_that() {
     assert_eq!(node.role(), RoleName::Unattached);
 }
 
+fn port_of(node: &Node, id: NodeId) -> u16 {
+    node.replica.voters().get(id).unwrap().endpoints[0].port
+}
+
+/// Node 0 of three, which now advertises this host and port 9094.
+fn moved(host: &str) -> Node {
+    let mut moved = settings(0, &[]);
+    (moved.endpoints[0].host, moved.endpoints[0].port) = (host.into(), 9094);
+    Node::start(moved, Disk::formatted(Some(voters(&[0, 1, 2]))))
+}
+
 #[test]
-fn an_update_is_written_only_if_it_changes_something() {
+fn an_update_that_changes_nothing_is_not_written() {
     let mut node = leader();
     assert_eq!(
         (error(node.ask(update(key(1), 9093, 1))), node.end()),
         (ErrorCode::None, (1, 3))
     );
-    assert_eq!(
-        (error(node.ask(update(key(1), 9094, 1))), node.end()),
-        (ErrorCode::None, (1, 4))
-    );
-    assert_eq!(node.replica.voters().get(1).unwrap().endpoints[0].port, 9094);
 }
 
 #[test]
-fn a_controller_with_new_endpoints_updates_its_entry_as_leader_or_follower() {
-    let start = |port| {
-        let mut moved = settings(0, &[]);
-        moved.endpoints[0].port = port;
-        Node::start(moved, Disk::formatted(Some(voters(&[0, 1, 2]))))
+fn a_new_address_is_written_only_if_the_voter_answers_there() {
+    let Response::BeginQuorumEpoch(mut other_node) = begun(1, 0) else {
+        panic!()
     };
-    assert_eq!(
-        start(9094).elected().replica.voters().get(0).unwrap().endpoints[0].port,
-        9094
+    other_node.topics[0].partitions[0].error_code = ErrorCode::InvalidVoterKey.code();
+    for (result, expected) in [
+        (Some(Ok(begun(1, 0))), (ErrorCode::None, 9094)),
+        (
+            Some(Ok(Response::BeginQuorumEpoch(other_node))),
+            (ErrorCode::RequestTimedOut, 9093),
+        ),
+        (Some(Err(CallError::Refused)), (ErrorCode::RequestTimedOut, 9093)),
+        (None, (ErrorCode::RequestTimedOut, 9093)),
+    ] {
+        let mut node = leader();
+        assert_eq!(node.ask(update(key(1), 9094, 1)), None);
+        let (call, _) = node.take_sent(1).unwrap();
+        match result {
+            Some(result) => node.step(Event::Response(call, result)),
+            None => node.sleep(REQUEST_TIMEOUT),
+        }
+        assert_eq!((error(node.reply(node.ticket)), port_of(&node, 1)), expected);
+    }
+}
+
+#[test]
+fn the_test_of_an_address_neither_blocks_nor_overlaps_another_change() {
+    let mut node = leader();
+    node.ask(update(key(1), 9094, 1));
+    let ticket = node.ticket;
+    let (call, _) = node.take_sent(1).unwrap();
+    node.ask(remove_voter(key(2)));
+    node.step(Event::Response(call, Ok(begun(1, 0))));
+    assert_eq!(error(node.reply(ticket)), ErrorCode::RequestTimedOut);
+    assert_eq!(*node.replica.voters(), voters(&[0, 1]));
+}
+
+#[test]
+fn a_leader_writes_its_own_new_address_only_after_it_has_reached_itself_there() {
+    let mut node = moved("0").leading();
+    node.fail(0, CallError::Refused);
+    assert_eq!(port_of(&node, 0), 9093);
+    node.sleep(REQUEST_TIMEOUT);
+    node.answer(0, begun(1, 0));
+    assert_eq!(port_of(&node, 0), 9094);
+
+    let node = moved("localhost").leading();
+    assert_eq!(*node.replica.voters(), voters(&[0, 1, 2]));
+    assert!(
+        node.sent.iter().all(|(to, ..)| *to != 0),
+        "other hosts would not reach it"
     );
-    let requests = own_requests(&mut start(9094).following(1, 1), 3_000, ErrorCode::RequestTimedOut);
+}
+
+#[test]
+fn a_follower_with_new_endpoints_reports_them_until_they_are_in_the_log() {
+    let requests = own_requests(&mut moved("0").following(1, 1), 3_000, ErrorCode::RequestTimedOut);
     assert_eq!(requests, vec![update(key(0), 9094, 1); 2]);
-    assert_eq!(
-        own_requests(&mut start(9093).following(1, 1), 3_000, ErrorCode::None),
-        []
-    );
+    let mut unchanged = Node::dynamic(&[0, 1, 2]).following(1, 1);
+    assert_eq!(own_requests(&mut unchanged, 3_000, ErrorCode::None), []);
+}
+
+#[test]
+fn a_follower_uses_the_voter_set_if_the_leader_announces_a_wrong_address() {
+    const WRONG: NodeId = 7;
+    let announcement = |epoch| {
+        let Request::BeginQuorumEpoch(mut request) = begin(1, epoch) else {
+            panic!()
+        };
+        request.leader_endpoints[0].host = WRONG.to_string().into();
+        Request::BeginQuorumEpoch(request)
+    };
+    for is_refused in [true, false] {
+        let mut node = Node::dynamic(&[0, 1, 2]);
+        node.ask(announcement(1));
+        let (call, _) = node.take_fetch(WRONG);
+        if is_refused {
+            node.step(Event::Response(call, Err(CallError::Refused)));
+            node.take_fetch(1);
+        } else {
+            node.sleep(FETCH_TIMEOUT);
+        }
+        node.ask(announcement(2));
+        node.take_fetch(1);
+    }
 }
 
 #[test]

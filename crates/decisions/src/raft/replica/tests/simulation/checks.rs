@@ -76,8 +76,11 @@ impl World {
                     "is active before it has applied the earlier epochs",
                 )
             }
-            // No node has a reason to complain about the messages of another one.
-            Action::Warn(sentence) => require(sentence.contains("resigns"), node, &format!("warns: {sentence}")),
+            // A node may miss responses, but it has no reason to complain about those that it gets.
+            Action::Warn(sentence) => {
+                let is_about_silence = sentence.contains("resigns") || sentence.contains("does not answer there");
+                require(is_about_silence, node, &format!("warns: {sentence}"))
+            }
             _ => Ok(()),
         }
     }
