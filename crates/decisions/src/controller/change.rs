@@ -160,8 +160,10 @@ impl PartitionChange<'_> {
             return;
         }
         let in_sync = |wanted: &[NodeId]| wanted.iter().all(|replica| isr.contains(replica));
-        // A reassignment that lowers the replication factor also waits until all remaining replicas are in sync.
-        if !in_sync(&self.adding) || (self.adding.len() < self.removing.len() && !in_sync(&replicas)) {
+        // After a reassignment was changed, a replica can be marked as both added and removed.
+        let added: Vec<NodeId> = self.adding.iter().filter(stays).copied().collect();
+        // A reassignment that removes more replicas than it adds also waits until all remaining ones are in sync.
+        if !in_sync(&added) || (added.len() < self.removing.len() && !in_sync(&replicas)) {
             return;
         }
         self.isr = isr;

@@ -90,17 +90,14 @@ impl Controller {
                 if !factor_may_change {
                     check_factor(partition, replicas.len())?;
                 }
-                let removing = without(&partition.replicas, replicas);
-                let adding = without(replicas, &partition.replicas);
                 let mut change = self.change(topic, partition);
+                change.removing = without(&partition.replicas, replicas);
+                // The replicas that a running reassignment is adding stay marked. So the new one waits for those that
+                // it keeps, and cancelling it restores the replicas from before both.
+                change.adding.extend(without(replicas, &partition.replicas));
+                change.adding.sort_unstable();
                 // The replicas that will be removed stay at the end of the list until the reassignment completes.
-                change.replicas = replicas.iter().chain(&removing).copied().collect();
-                if !removing.is_empty() {
-                    change.removing = removing;
-                }
-                if !adding.is_empty() {
-                    change.adding = adding;
-                }
+                change.replicas = replicas.iter().chain(&change.removing).copied().collect();
                 Ok(change.build())
             }
         }
@@ -478,6 +475,40 @@ mod tests {
         ] {
             let answer = ask(&mut world, index, Some(replicas), may_change);
             assert_eq!(answer, (code, Some(message.to_owned())));
+        }
+    }
+
+    #[test]
+    fn a_changed_reassignment_still_waits_for_the_replicas_that_it_was_adding() {
+        let mut world = World::with_brokers(5);
+        let topic = world.assigned_topic("a", &[&[0, 1, 2]]);
+        ask(&mut world, 0, Some(&[0, 1, 3]), true);
+        ask(&mut world, 0, Some(&[0, 1, 3, 4]), true);
+        in_sync(&mut world, topic, 0, &[0, 1, 2, 4]);
+        let moving = world.image().partition(topic, 0).unwrap();
+        assert_eq!((&moving.adding[..], &moving.removing[..]), (&[3, 4][..], &[2][..]));
+        in_sync(&mut world, topic, 0, &[0, 1, 2, 3, 4]);
+        assert_eq!(world.image().partition(topic, 0).unwrap().replicas, [0, 1, 3, 4]);
+    }
+
+    #[test]
+    fn a_changed_reassignment_ends_with_its_last_target_or_is_cancelled_as_a_whole() {
+        for (target, isr, expected) in [
+            (&[0, 3][..], Some(&[0, 1, 3][..]), &[0, 3][..]),
+            (&[0, 1, 2], Some(&[0, 1, 2]), &[0, 1, 2]),
+            (&[0, 1], Some(&[0, 1]), &[0, 1]),
+            (&[0, 3], None, &[0, 1]),
+        ] {
+            let mut world = World::with_brokers(4);
+            let topic = world.assigned_topic("a", &[&[0, 1]]);
+            ask(&mut world, 0, Some(&[0, 2]), true);
+            ask(&mut world, 0, Some(target), true);
+            match isr {
+                Some(isr) => in_sync(&mut world, topic, 0, isr),
+                None => assert_eq!(ask(&mut world, 0, None, true), (0, None)),
+            }
+            let ended = world.image().partition(topic, 0).unwrap();
+            assert_eq!((&ended.replicas[..], ended.is_reassigning()), (expected, false));
         }
     }
 }
