@@ -74,6 +74,7 @@ impl Controller {
         let topic = self.image().topic(&request.name);
         let topic = topic.ok_or_else(|| Refusal::bare(ErrorCode::UnknownTopicOrPartition))?;
         let additional = check_count(request, topic)?;
+        check_directory_name(&topic.name, request.count - 1)?;
         if let Some(assignments) = &request.assignments
             && assignments.len() != additional
         {
@@ -107,7 +108,7 @@ impl Controller {
         topic: &Topic,
         assignments: &[CreatePartitionsAssignment],
     ) -> Result<Vec<Partition>, Refusal> {
-        let factor = topic.partitions().front().map(|partition| partition.replicas.len());
+        let factor = Some(replication_factor(topic));
         let mut partitions = Vec::with_capacity(assignments.len());
         for (index, assignment) in (next_index(topic)..).zip(assignments) {
             self.check_assignment(&assignment.broker_ids, &[], factor)?;
@@ -124,12 +125,16 @@ impl Controller {
         additional: usize,
     ) -> Result<Vec<Partition>, Refusal> {
         let refuse = |message: String| Refusal::new(ErrorCode::InvalidReplicationFactor, message);
-        let factor = topic
+        let factor = i16::try_from(replication_factor(topic)).unwrap_or(i16::MAX);
+        let mut led = BTreeMap::new();
+        for leader in topic
             .partitions()
-            .front()
-            .map_or(0, |partition| partition.replicas.len());
-        let factor = i16::try_from(factor).unwrap_or(i16::MAX);
-        let placed = place(additional, factor, self.usable_brokers(), moment.random)
+            .iter()
+            .filter_map(|partition| partition.replicas.first())
+        {
+            *led.entry(*leader).or_default() += 1;
+        }
+        let placed = place(additional, factor, self.usable_brokers(), &led, moment.random)
             .map_err(|error| refuse(error.to_string()))?;
         let mut partitions = Vec::with_capacity(additional);
         for (index, replicas) in (next_index(topic)..).zip(placed) {
@@ -145,6 +150,12 @@ impl Controller {
         }
         Ok(partitions)
     }
+}
+
+/// The number of replicas of partition 0. During a reassignment, those that are being removed do not count.
+fn replication_factor(topic: &Topic) -> usize {
+    let remaining = |first: &Partition| first.replicas.iter().filter(|id| !first.removing.contains(id)).count();
+    topic.partitions().front().map_or(0, |first| remaining(first))
 }
 
 fn next_index(topic: &Topic) -> PartitionId {
@@ -168,10 +179,26 @@ fn check_count(request: &CreatePartitionsTopic, topic: &Topic) -> Result<usize, 
     }
 }
 
+/// Checks that brokers can create the directory `TOPIC-INDEX`. CreateTopics needs no such check, because a name has at
+/// most 249 characters, and one request creates fewer than 100,000 partitions.
+fn check_directory_name(topic: &str, index: PartitionId) -> Result<(), Refusal> {
+    const MAX_FILE_NAME_BYTES: usize = 255;
+    let length = format!("{topic}-{index}").len();
+    if length <= MAX_FILE_NAME_BYTES {
+        return Ok(());
+    }
+    let message = format!(
+        "The log directory name for partition {index} would be {length} characters, which is longer than the max \
+         allowed length {MAX_FILE_NAME_BYTES}."
+    );
+    Err(Refusal::new(ErrorCode::InvalidPartitions, message))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::controller::testing::World;
+    use ottla_messages::partition_change_record::PartitionChangeRecord;
 
     fn request(name: &str, count: i32, assignments: Option<&[&[i32]]>) -> CreatePartitionsRequest {
         let assignment = |brokers: &&[i32]| CreatePartitionsAssignment {
@@ -248,5 +275,55 @@ mod tests {
             .map(|p| p.leader)
             .collect();
         assert_eq!((leaders.len(), &leaders[3..]), (5, &[1, 0][..]));
+    }
+
+    fn grow(world: &mut World, request: &CreatePartitionsRequest) -> CreatePartitionsTopicResult {
+        let reply = world.run(|controller, moment| controller.create_partitions(moment, &Caller::any(3), request));
+        reply.results[0].clone()
+    }
+
+    #[test]
+    fn replicas_that_partition_0_is_removing_do_not_count_for_new_partitions() {
+        let mut world = World::with_brokers(3);
+        let topic_id = world.assigned_topic("a", &[&[0, 1, 2]]);
+        let moving = PartitionChangeRecord {
+            topic_id,
+            partition_id: 0,
+            adding_replicas: Some(vec![2]),
+            removing_replicas: Some(vec![1]),
+            isr: Some(vec![0, 1]),
+            ..Default::default()
+        };
+        world.write(vec![moving.into()]);
+        assert_eq!(grow(&mut world, &request("a", 2, None)).error_code, 0);
+        assert_eq!(world.image().partition(topic_id, 1).unwrap().replicas.len(), 2);
+        assert_eq!(grow(&mut world, &request("a", 3, Some(&[&[0, 1]]))).error_code, 0);
+    }
+
+    #[test]
+    fn new_partitions_are_led_by_the_brokers_that_lead_the_fewest_of_the_topic() {
+        let mut world = World::with_brokers(9);
+        world.topic("a", 2, 3);
+        for count in [3, 5, 9] {
+            grow(&mut world, &request("a", count, None));
+        }
+        let partitions = world.image().topic("a").unwrap().partitions();
+        let mut leaders = Vec::from_iter(partitions.iter().map(|partition| partition.leader));
+        leaders.sort_unstable();
+        assert_eq!(leaders, Vec::from_iter(0..9));
+    }
+
+    #[test]
+    fn no_partition_is_created_whose_directory_name_would_be_too_long() {
+        let mut world = World::with_brokers(1);
+        let name = "n".repeat(249);
+        world.topic(&name, 1, 1);
+        let refused = grow(&mut world, &request(&name, 100_001, None));
+        let message = "The log directory name for partition 100000 would be 256 characters, which is longer than the \
+                       max allowed length 255.";
+        assert_eq!(
+            (refused.error_code, refused.error_message.as_deref()),
+            (37, Some(message))
+        );
     }
 }

@@ -1,5 +1,14 @@
-//! Chooses brokers for new replicas. It goes round-robin over the racks, and round-robin over the brokers in each rack,
-//! so that load spreads evenly.
+//! Chooses brokers for new replicas, so that leaders and followers spread evenly over brokers and racks.
+//!
+//! Partitions are placed in rounds, in which each unfenced broker is the preferred leader of one partition. The
+//! followers come from one rack after the other. With three racks of two brokers, a round is:
+//!
+//! ```text
+//! A0 B1 C0    B0 C1 A0    C0 A1 B0    A1 B0 C1    B1 C0 A1    C1 A0 B1
+//! ```
+//!
+//! Racks and brokers are shuffled for each round. Otherwise the same replica lists would repeat, and all partitions of
+//! a failed broker would move to the same successor.
 //!
 //! A broker gets at most one replica of a partition. The first replica, which will lead, is never on a fenced broker.
 //! In each rack, unfenced brokers are chosen before fenced ones.
@@ -119,155 +128,108 @@ impl Controller {
 
 /// Returns the replicas for each partition, with the preferred leader first. The error has Kafka's wording. All
 /// partitions of a topic are placed in one call, so that they spread over the brokers.
+///
+/// `led` says of how many existing partitions of the topic each broker is the preferred leader. In each round, the
+/// brokers with the fewest come first.
 pub fn place(
     partitions: usize,
     replication_factor: i16,
     brokers: Vec<UsableBroker>,
+    led: &BTreeMap<NodeId, usize>,
     random: &mut Random,
 ) -> Result<Vec<Vec<NodeId>>, PlacementError> {
     let wanted = usize::try_from(replication_factor).unwrap_or(0);
     if wanted == 0 {
         return Err(PlacementError::InvalidFactor(replication_factor));
     }
-    let total = brokers.len();
-    let mut racks = Racks::new(brokers, random);
-    if racks.unfenced == 0 {
+    if brokers.iter().all(|broker| broker.fenced) {
         return Err(PlacementError::NoUsableBroker);
     }
+    let total = brokers.len();
     if wanted > total {
         return Err(PlacementError::TooFewBrokers { wanted, total });
     }
-    Ok((0..partitions).map(|_| racks.place(wanted, random)).collect())
-}
-
-/// Brokers of one rack in a ring. Each partition starts at the next broker.
-#[derive(Default)]
-struct Ring {
-    brokers: Vec<NodeId>,
-    /// Number of brokers that the current partition has taken from this ring.
-    taken: usize,
-    /// Position of the first broker for the current partition.
-    start: usize,
-    /// The `Racks::epoch` for which `taken` and `start` are valid.
-    epoch: usize,
-}
-
-impl Ring {
-    /// Moves the start to a random broker, so that not every topic begins on the same one.
-    fn context(&mut self, random: &mut Random) {
-        if !self.brokers.is_empty() {
-            self.start = random.below(self.brokers.len());
-        }
+    let mut racks = Racks::new(brokers);
+    let mut placed = Vec::with_capacity(partitions);
+    while placed.len() < partitions {
+        racks.shuffle(random);
+        let mut leaders = racks.leaders(random);
+        leaders.sort_by_key(|leader| led.get(&racks.0[leader.rack].unfenced[leader.index]));
+        leaders.truncate(partitions - placed.len());
+        placed.extend(leaders.into_iter().map(|leader| racks.replicas(leader, wanted)));
     }
-
-    /// The next broker for the partition that `epoch` stands for, or `None` if that partition has used them all.
-    fn next(&mut self, epoch: usize) -> Option<NodeId> {
-        let count = self.brokers.len();
-        if count > 0 && self.epoch != epoch {
-            self.epoch = epoch;
-            self.taken = 0;
-            self.start = (self.start + 1) % count;
-        }
-        if self.taken >= count {
-            return None;
-        }
-        let broker = self.brokers[(self.taken + self.start) % count];
-        self.taken += 1;
-        Some(broker)
-    }
+    Ok(placed)
 }
 
 /// The brokers of one rack. Brokers without a rack form one rack together.
 #[derive(Default)]
 struct Rack {
-    unfenced: Ring,
-    fenced: Ring,
+    unfenced: Vec<NodeId>,
+    fenced: Vec<NodeId>,
 }
 
-/// All racks, and the position at which the next partition starts.
-struct Racks {
-    racks: Vec<Rack>,
-    /// Number of unfenced brokers in all racks.
-    unfenced: usize,
-    /// Number of partitions placed since the last shuffle. It tells the rings when a new partition begins.
-    epoch: usize,
-    /// The rack with which the next partition begins.
-    start: usize,
+impl Rack {
+    /// Returns the broker for a partition that has already taken `taken` brokers of this rack, beginning at the index
+    /// `first`. Returns `None` if it has taken them all.
+    fn next(&self, first: usize, taken: usize) -> Option<NodeId> {
+        let (brokers, taken) = match taken.checked_sub(self.unfenced.len()) {
+            None => (&self.unfenced, taken),
+            Some(taken) => (&self.fenced, taken),
+        };
+        (taken < brokers.len()).then(|| brokers[(first + taken) % brokers.len()])
+    }
 }
+
+/// The position of an unfenced broker in `Racks`.
+#[derive(Clone, Copy)]
+struct Position {
+    rack: usize,
+    index: usize,
+}
+
+struct Racks(Vec<Rack>);
 
 impl Racks {
-    fn new(brokers: Vec<UsableBroker>, random: &mut Random) -> Racks {
-        let unfenced = brokers.iter().filter(|broker| !broker.fenced).count();
+    fn new(brokers: Vec<UsableBroker>) -> Racks {
         let mut by_name: BTreeMap<Option<CompactString>, Rack> = BTreeMap::new();
         for broker in brokers {
             let rack = by_name.entry(broker.rack).or_default();
             if broker.fenced {
-                rack.fenced.brokers.push(broker.id)
+                rack.fenced.push(broker.id)
             } else {
-                rack.unfenced.brokers.push(broker.id)
+                rack.unfenced.push(broker.id)
             }
         }
-        let mut racks: Vec<Rack> = by_name.into_values().collect();
-        for rack in &mut racks {
-            rack.fenced.context(random);
-            rack.unfenced.context(random);
-        }
-        let start = if racks.is_empty() { 0 } else { random.below(racks.len()) };
-        Racks {
-            racks,
-            unfenced,
-            epoch: 0,
-            start,
-        }
-    }
-
-    /// The caller has checked that there are at least as many brokers as replicas, and that one broker is unfenced.
-    fn place(&mut self, replicas: usize, random: &mut Random) -> Vec<NodeId> {
-        // Shuffle after as many partitions as there are possible leaders. Otherwise the same replica lists would
-        // repeat, and all partitions of a failed broker would move to the same successor.
-        if self.epoch == self.unfenced && self.unfenced > 1 {
-            self.shuffle(random);
-            self.epoch = 0;
-        }
-        if self.start == self.racks.len() {
-            self.start = 0;
-        }
-        let count = self.racks.len();
-        let epoch = self.epoch;
-        let mut placed = Vec::with_capacity(replicas);
-        // The leader is the next unfenced broker of the first rack that has one.
-        let mut leader_rack = None;
-        for step in 0..count {
-            let rack = (self.start + step) % count;
-            if let Some(broker) = self.racks[rack].unfenced.next(epoch) {
-                placed.push(broker);
-                leader_rack = Some(rack);
-                break;
-            }
-        }
-        // The followers come from one rack after the other.
-        let mut rack = self.start;
-        while placed.len() < replicas {
-            // Skip the leader's rack once, so that the second replica is on another rack.
-            if leader_rack == Some(rack) {
-                leader_rack = None;
-            } else {
-                let ring = &mut self.racks[rack];
-                placed.extend(ring.unfenced.next(epoch).or_else(|| ring.fenced.next(epoch)));
-            }
-            rack = (rack + 1) % count;
-        }
-        self.epoch += 1;
-        self.start += 1;
-        placed
+        Racks(by_name.into_values().collect())
     }
 
     fn shuffle(&mut self, random: &mut Random) {
-        random.shuffle(&mut self.racks);
-        for rack in &mut self.racks {
-            random.shuffle(&mut rack.unfenced.brokers);
-            random.shuffle(&mut rack.fenced.brokers);
+        random.shuffle(&mut self.0);
+        for rack in &mut self.0 {
+            random.shuffle(&mut rack.unfenced);
+            random.shuffle(&mut rack.fenced);
         }
+    }
+
+    /// Returns the leaders of one round: all unfenced brokers, taking one from each rack in turn (KAFKA-15354).
+    fn leaders(&self, random: &mut Random) -> Vec<Position> {
+        let racks = self.0.iter().enumerate();
+        let positions = racks.flat_map(|(rack, of)| (0..of.unfenced.len()).map(move |index| Position { rack, index }));
+        let mut leaders = Vec::from_iter(positions);
+        leaders.sort_by_key(|leader| leader.index);
+        // If each round began at the front, the brokers of small racks would lead too many partitions of small topics.
+        let start = random.below(leaders.len());
+        leaders.rotate_left(start - start % self.0.len());
+        leaders
+    }
+
+    /// Returns the replicas of a partition with this leader. There must be at least `count` brokers.
+    fn replicas(&self, leader: Position, count: usize) -> Vec<NodeId> {
+        let racks = self.0.len();
+        let turns = (0..count).flat_map(|taken| (0..racks).map(move |step| (taken, step)));
+        let brokers =
+            turns.filter_map(|(taken, step)| self.0[(leader.rack + step) % racks].next(leader.index + step, taken));
+        brokers.take(count).collect()
     }
 }
 
@@ -284,6 +246,14 @@ mod tests {
         }
     }
 
+    fn place_new(
+        partitions: usize,
+        factor: i16,
+        brokers: Vec<UsableBroker>,
+    ) -> Result<Vec<Vec<NodeId>>, PlacementError> {
+        place(partitions, factor, brokers, &BTreeMap::new(), &mut Random::new([3; 32]))
+    }
+
     fn nine() -> Vec<UsableBroker> {
         (0..9)
             .map(|id| broker(id, ["a", "b", "c"][id as usize % 3], false))
@@ -292,20 +262,40 @@ mod tests {
 
     #[test]
     fn replicas_are_spread_over_racks_and_evenly_over_brokers() {
-        let placed = place(90, 3, nine(), &mut Random::new([3; 32])).unwrap();
-        let mut load = [0; 9];
-        for replicas in &placed {
-            let racks: BTreeSet<NodeId> = replicas.iter().map(|id| id % 3).collect();
-            assert_eq!(racks.len(), 3, "{replicas:?}");
-            replicas.iter().for_each(|id| load[*id as usize] += 1);
+        for partitions in [3, 9, 90] {
+            let mut load = [0; 9];
+            for replicas in place_new(partitions, 3, nine()).unwrap() {
+                let racks: BTreeSet<NodeId> = replicas.iter().map(|id| id % 3).collect();
+                assert_eq!(racks.len(), 3, "{replicas:?}");
+                replicas.iter().for_each(|id| load[*id as usize] += 1);
+            }
+            assert_eq!(load, [partitions / 3; 9]);
         }
-        assert_eq!(load, [30; 9]);
+    }
+
+    #[test]
+    fn every_broker_leads_equally_often_whatever_the_size_of_the_racks() {
+        for sizes in [&[3, 3, 3][..], &[2, 2], &[4, 4], &[1, 2, 6], &[5]] {
+            let racks = ["a", "b", "c"].into_iter().zip(sizes);
+            let racks = racks.flat_map(|(rack, size)| std::iter::repeat_n(rack, *size));
+            let brokers = Vec::from_iter((0..).zip(racks).map(|(id, rack)| broker(id, rack, false)));
+            for rounds in [1, 4] {
+                let placed = place_new(rounds * brokers.len(), 3, brokers.clone()).unwrap();
+                let mut led = vec![0; brokers.len()];
+                for replicas in &placed {
+                    led[replicas[0] as usize] += 1;
+                    let racks = BTreeSet::from_iter(replicas.iter().map(|id| &brokers[*id as usize].rack));
+                    assert_eq!((BTreeSet::from_iter(replicas).len(), racks.len()), (3, sizes.len()));
+                }
+                assert_eq!(led, vec![rounds; brokers.len()], "{sizes:?}");
+            }
+        }
     }
 
     #[test]
     fn fenced_brokers_never_lead() {
         let brokers = vec![broker(0, "a", true), broker(1, "a", false), broker(2, "b", true)];
-        for replicas in place(20, 3, brokers, &mut Random::new([4; 32])).unwrap() {
+        for replicas in place_new(20, 3, brokers).unwrap() {
             assert_eq!(replicas[0], 1);
             assert_eq!(replicas.iter().collect::<BTreeSet<_>>().len(), 3);
         }
@@ -322,12 +312,7 @@ mod tests {
             (2, vec![broker(0, "a", false)], few),
             (0, vec![broker(0, "a", false)], negative),
         ] {
-            assert_eq!(
-                place(1, factor, brokers, &mut Random::new([5; 32]))
-                    .unwrap_err()
-                    .to_string(),
-                expected
-            );
+            assert_eq!(place_new(1, factor, brokers).unwrap_err().to_string(), expected);
         }
     }
 }

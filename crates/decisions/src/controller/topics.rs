@@ -271,8 +271,8 @@ impl Controller {
         };
         // The count cannot be excessive: `create_all` has checked the total of the request.
         let count = usize::try_from(self.partition_count(topic)).unwrap_or(0);
-        let placed =
-            place(count, factor, self.usable_brokers(), moment.random).map_err(|error| refuse(&error.to_string()))?;
+        let placed = place(count, factor, self.usable_brokers(), &BTreeMap::new(), moment.random)
+            .map_err(|error| refuse(&error.to_string()))?;
         let mut partitions = Vec::with_capacity(placed.len());
         for (index, replicas) in (0..).zip(placed) {
             let isr = self.active_of(&replicas);

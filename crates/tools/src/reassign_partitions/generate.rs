@@ -103,8 +103,14 @@ fn propose(current: &Assignment, brokers: &[UsableBroker]) -> Result<Assignment,
     for (topic, partitions) in topics {
         let factor = partitions.first().map_or(0, |replicas| replicas.len());
         let factor = i16::try_from(factor).unwrap_or(i16::MAX);
-        let placed =
-            place(partitions.len(), factor, brokers.to_vec(), &mut random).map_err(|error| error.to_string())?;
+        let placed = place(
+            partitions.len(),
+            factor,
+            brokers.to_vec(),
+            &BTreeMap::new(),
+            &mut random,
+        )
+        .map_err(|error| error.to_string())?;
         proposed.extend(
             placed
                 .into_iter()
