@@ -45,8 +45,8 @@ impl Controller {
         Outcome::of(vec![record.into()], ControllerRegistrationResponse::default())
     }
 
-    /// Removes the registration of a controller, so that its features no longer prevent upgrades (KIP-1312). The voter
-    /// set does not change.
+    /// Removes the registration of a controller, so that its features no longer prevent upgrades (KIP-1312). The
+    /// controller must have left the voter set before.
     pub fn unregister_controller(&self, controller_id: NodeId) -> Outcome<UnregisterControllerResponse> {
         let refuse = |error: ErrorCode, message: &str| {
             Outcome::reply(UnregisterControllerResponse {
@@ -55,9 +55,10 @@ impl Controller {
                 ..Default::default()
             })
         };
-        if controller_id == self.configuration.node_id() {
-            let message = "Controller cannot unregister itself while it is active.";
-            return refuse(ErrorCode::InvalidRequest, message);
+        // A voter that is missing from the check of features could be unable to start after an upgrade (KAFKA-20865).
+        if self.settings().quorum.voters.contains(&controller_id) {
+            let message = format!("Cannot unregister controller {controller_id} because it is part of the voter set.");
+            return refuse(ErrorCode::InvalidRequest, &message);
         }
         if !self.level().controller_unregistration() {
             let message = "The current MetadataVersion is too old to support controller unregistration.";
@@ -69,5 +70,24 @@ impl Controller {
         }
         let record = UnregisterControllerRecord { controller_id };
         Outcome::of(vec![record.into()], UnregisterControllerResponse::default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::controller::QuorumFacts;
+    use crate::controller::testing::World;
+
+    #[test]
+    fn a_voter_cannot_be_unregistered() {
+        let mut world = World::new();
+        let quorum = QuorumFacts {
+            voters: vec![0, 3],
+            ..QuorumFacts::default()
+        };
+        world.controller.follow_quorum(quorum, world.controller.end(), 1);
+        let reply = world.run(|controller, _| controller.unregister_controller(3));
+        let message = "Cannot unregister controller 3 because it is part of the voter set.";
+        assert_eq!((reply.error_code, reply.error_message.as_deref()), (42, Some(message)));
     }
 }

@@ -226,7 +226,7 @@ impl Controller {
         };
         let unknown = || {
             let is_registered = |id: &NodeId| self.image().controllers().any(|controller| controller.id == *id);
-            let mut voters = self.settings().quorum.static_voters.iter();
+            let mut voters = self.settings().quorum.voters.iter();
             let id = voters.find(|id| **id != own && self.level().controller_registration() && !is_registered(id))?;
             Some(format!(
                 "controller {id} has not registered, and may not support this feature"
@@ -377,10 +377,10 @@ mod tests {
     }
 
     #[test]
-    fn features_do_not_change_while_a_static_voter_has_never_registered() {
+    fn features_do_not_change_while_a_voter_has_never_registered() {
         let mut world = World::of_quorum(0);
         let quorum = QuorumFacts {
-            static_voters: vec![0, 3],
+            voters: vec![0, 3],
             ..QuorumFacts::default()
         };
         world.controller.follow_quorum(quorum, world.controller.end(), 1);

@@ -218,8 +218,8 @@ pub struct QuorumFacts {
     pub kraft_version: i16,
     /// Why `kraft.version` cannot be raised at the moment.
     pub why_no_upgrade: Option<String>,
-    /// The ids in `controller.quorum.voters`; empty if the quorum is dynamic.
-    pub static_voters: Vec<NodeId>,
+    /// The ids in the latest voter set, which may not be committed yet.
+    pub voters: Vec<NodeId>,
 }
 
 /// The active controller: the metadata image, and the state besides it that commands need. It is the counterpart of the

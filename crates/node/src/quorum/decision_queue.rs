@@ -181,10 +181,7 @@ impl Shared {
         let facts = QuorumFacts {
             kraft_version: status.kraft_version,
             why_no_upgrade: refused.map(|refused| refused.message.unwrap_or_default()),
-            static_voters: match status.kraft_version {
-                0 => core.replica.voters().ids(),
-                _ => Vec::new(),
-            },
+            voters: core.replica.voters().ids(),
         };
         active
             .controller
