@@ -297,8 +297,7 @@ impl Rules<'_> {
                 self.check_broker_value(resource, stored, name, value.as_deref())?;
             }
             match value {
-                // Kafka counts the length as Java does, in UTF-16 units, although its message says bytes.
-                Some(text) if text.encode_utf16().count() > 32_767 => {
+                Some(text) if text.len() > 32_767 => {
                     return Err(ConfigError::Invalid(
                         "The configuration value cannot be added because it exceeds the maximum value size of 32767 \
                          bytes."

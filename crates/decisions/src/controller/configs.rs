@@ -61,16 +61,9 @@ impl Controller {
             resource_name: resource.resource_name.clone(),
             change: changes(&resource.configs),
         });
-        // A single unknown operation makes Kafka refuse the whole request with an UNKNOWN_SERVER_ERROR.
-        let mut operations = request.resources.iter().flat_map(|resource| &resource.configs);
-        let senseless =
-            operations.any(|config| matches!(Operation::from(config.config_operation), Operation::Unknown(_)));
-        let alter = |resource: &ConfigResource, change: &Vec<Change>| {
-            if senseless {
-                Err(Refusal::bare(ErrorCode::UnknownServerError))
-            } else {
-                self.alter_resource(resource, change, caller.forwarded, false)
-            }
+        let alter = |resource: &ConfigResource, changes: &Result<Vec<Change>, Refusal>| {
+            let changes = changes.as_ref().map_err(Refusal::clone)?;
+            self.alter_resource(resource, changes, caller.forwarded, false)
         };
         let outcome = self.alter_each(caller, wanted.collect(), request.validate_only, alter);
         outcome.map(|rows| {
@@ -436,15 +429,26 @@ fn refusal(error: ConfigError) -> Refusal {
     Refusal::new(error.code(), error.message())
 }
 
-/// If a request changes one key several times, the last change counts.
-fn changes(configs: &[incremental_alter_configs_request::AlterableConfig]) -> Vec<Change> {
-    let change = |config: &incremental_alter_configs_request::AlterableConfig| Change {
-        name: config.name.to_string(),
-        operation: Operation::from(config.config_operation),
-        value: config.value.as_ref().map(|value| value.to_string()),
-    };
-    let last: BTreeMap<&CompactString, Change> = configs.iter().map(|config| (&config.name, change(config))).collect();
-    last.into_values().collect()
+/// Decodes the changes of one resource. If a request changes one key several times, the last change counts. Brokers
+/// check for null values, too, but a client may send its request directly to the controller (KAFKA-21785).
+fn changes(configs: &[incremental_alter_configs_request::AlterableConfig]) -> Result<Vec<Change>, Refusal> {
+    let invalid = |message: String| Err(Refusal::new(ErrorCode::InvalidRequest, message));
+    let mut last = BTreeMap::new();
+    for config in configs {
+        let change = Change {
+            name: config.name.to_string(),
+            operation: Operation::from(config.config_operation),
+            value: config.value.as_ref().map(|value| value.to_string()),
+        };
+        if let Operation::Unknown(number) = change.operation {
+            return invalid(format!("Unknown operation type {number}"));
+        }
+        if change.operation != Operation::Delete && change.value.is_none() {
+            return invalid(format!("Null value not supported for : {}", change.name));
+        }
+        last.insert(&config.name, change);
+    }
+    Ok(last.into_values().collect())
 }
 
 /// The values of an AlterConfigs request. A null value counts as if the key were missing.
@@ -753,5 +757,45 @@ mod tests {
             .map(|(k, v)| format!("{k}={v}"))
             .collect();
         assert_eq!(set, ["cleanup.policy=delete"]);
+    }
+
+    #[test]
+    fn a_null_value_or_an_unknown_operation_fails_only_its_own_resource() {
+        const NULL: &str = "Null value not supported for : cleanup.policy";
+        for (operation, value, message) in [
+            (0, None, NULL),
+            (2, None, NULL),
+            (3, None, NULL),
+            (9, Some("delete"), "Unknown operation type 9"),
+        ] {
+            let mut world = World::with_brokers(1);
+            world.topic("a", 1, 1);
+            world.topic("b", 1, 1);
+            let compact = [("cleanup.policy", 0, Some("compact"))];
+            assert_eq!(alter(&mut world, 2, "a", &compact).0, 0);
+            let invalid = resource(2, "a", &[("cleanup.policy", operation, value)]);
+            let request = IncrementalAlterConfigsRequest {
+                resources: vec![invalid, resource(2, "b", &compact)],
+                validate_only: false,
+            };
+            let reply = world.run(|controller, _| controller.incremental_alter_configs(&Caller::any(1), &request));
+            let results = reply.responses.iter();
+            let results = Vec::from_iter(results.map(|row| (row.error_code, row.error_message.as_deref())));
+            assert_eq!(results, [(42, Some(message)), (0, None)]);
+            for topic in ["a", "b"] {
+                assert_eq!(world.image().topic_value(topic, "cleanup.policy"), Some("compact"));
+            }
+        }
+    }
+
+    #[test]
+    fn the_size_limit_of_a_value_counts_bytes_after_an_append() {
+        let mut world = World::with_brokers(1);
+        let mut append = |letter: &str| {
+            let value = letter.repeat(10_000);
+            alter(&mut world, 4, "0", &[("metric.reporters", 2, Some(&value))]).0
+        };
+        assert_eq!(append("\u{e4}"), 0);
+        assert_eq!(append("\u{f6}"), ErrorCode::InvalidConfig.code());
     }
 }

@@ -168,8 +168,10 @@ fn is_address(text: &str) -> bool {
 fn check_value(keys: &[(&str, Number)], key: &str, value: f64) -> Result<(), Refusal> {
     let known = keys.iter().find(|(name, _)| *name == key);
     let (_, number) = known.ok_or_else(|| invalid(format!("Invalid configuration key {key}")))?;
-    // NaN cannot be compared, so it would never limit anything.
-    if value <= 0.0 || value.is_nan() {
+    if !value.is_finite() {
+        return Err(invalid(format!("Quota {key} must be a finite number")));
+    }
+    if value <= 0.0 {
         return Err(invalid(format!("Quota {key} must be greater than 0")));
     }
     let (limit, name) = match number {
@@ -231,7 +233,13 @@ mod tests {
                 user,
                 "request_percentage",
                 f64::NAN,
-                Some("Quota request_percentage must be greater than 0"),
+                Some("Quota request_percentage must be a finite number"),
+            ),
+            (
+                user,
+                "request_percentage",
+                f64::INFINITY,
+                Some("Quota request_percentage must be a finite number"),
             ),
             (
                 user,
