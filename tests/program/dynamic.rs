@@ -86,6 +86,24 @@ fn a_new_listener_is_advertised_after_the_next_restart() {
 }
 
 #[test]
+fn a_relative_log_dir_can_be_cordoned_by_the_path_that_the_broker_reports() {
+    let folder = TestFolder::make();
+    let up_to_root = "../".repeat(std::env::current_dir().unwrap().components().count() - 1);
+    let relative = format!("{up_to_root}{}", folder.path().strip_prefix("/").unwrap().display());
+    let broker = Start::on(relative.as_ref()).start();
+    let describe = || {
+        let request = DescribeLogDirsRequest::default();
+        let response: DescribeLogDirsResponse = broker.client().call(5, &request).unwrap();
+        response.results[0].clone()
+    };
+    let reported = describe().log_dir;
+    assert!(reported.starts_with('/'), "{reported}");
+    let altered = broker.client().set_config(BROKER, "1", "cordoned.log.dirs", &reported);
+    assert_eq!(altered.unwrap(), 0);
+    wait_until(|| describe().is_cordoned);
+}
+
+#[test]
 fn a_cordoned_directory_takes_no_new_partitions() {
     let folder = TestFolder::make();
     let (one, two) = (folder.join("one"), folder.join("two"));

@@ -752,7 +752,7 @@ mod tests {
             ("advertised.listeners=PLAINTEXT://0.0.0.0:1", addresses),
             (
                 "cordoned.log.dirs=/none",
-                "All entries in cordoned.log.dirs must be present in log.dirs or log.dir. Missing entries : /none",
+                "All entries in cordoned.log.dirs must match log.dirs or log.dir entries by absolute path. Missing entries: /none",
             ),
             (
                 "queued.max.request.bytes=1",

@@ -264,14 +264,24 @@ fn cordoned(config: &BrokerConfig) -> Checked {
             "When cordoned.log.dirs is set to *, it must not contain other values".to_owned()
         });
     }
-    let unknown: Vec<&str> = cordoned
+    // DescribeLogDirs reports absolute paths, even if `log.dirs` has relative ones (KAFKA-20901).
+    let absolute = |dir: &String| std::path::absolute(dir).unwrap_or_else(|_| dir.into());
+    let log_dirs = Vec::from_iter(config.log_dirs().iter().map(absolute));
+    let unknown: Vec<String> = cordoned
         .iter()
-        .filter(|dir| !config.log_dirs().contains(dir))
-        .map(String::as_str)
+        .map(|dir| (dir, absolute(dir)))
+        .filter(|(_, path)| !log_dirs.contains(path))
+        .map(|(dir, path)| {
+            if path.as_os_str() == dir.as_str() {
+                dir.clone()
+            } else {
+                format!("{dir} (absolute path: {})", path.display())
+            }
+        })
         .collect();
     require(unknown.is_empty(), || {
         format!(
-            "All entries in cordoned.log.dirs must be present in log.dirs or log.dir. Missing entries : {}",
+            "All entries in cordoned.log.dirs must match log.dirs or log.dir entries by absolute path. Missing entries: {}",
             unknown.join(", ")
         )
     })
