@@ -254,7 +254,7 @@ impl Retention {
     }
 
     /// The earliest time at which the first segment may become deletable, unless the log changes.
-    pub(super) fn next_due(&self) -> Timestamp {
+    pub(super) fn next_due(&self, now: Timestamp) -> Timestamp {
         let segments = &self.segments;
         let (first, end) = match &**segments {
             [_, second, ..] if second.base_offset <= self.start => return NEXT_RUN,
@@ -273,7 +273,8 @@ impl Retention {
         } else {
             let advanced = advanced_ms(&self.advances, first);
             let expires = |time: Timestamp| time.saturating_sub(advanced).saturating_add(max_age_ms);
-            latest_time(first).map_or(NEXT_RUN, expires)
+            self.aged_since(first, now.saturating_add(advanced))
+                .map_or(NEXT_RUN, expires)
         }
     }
 
@@ -284,11 +285,20 @@ impl Retention {
         count > 0 && self.holes.iter().any(|hole| hole.contains(&(start - 1)))
     }
 
+    /// Returns the time from which retention counts the age of a segment. In a tiered log, a timestamp in the future
+    /// does not keep the segment on the local disk, because its records remain in remote storage (KAFKA-20609).
+    fn aged_since(&self, segment: &Segment, now: Timestamp) -> io::Result<Timestamp> {
+        match latest_time(segment)? {
+            latest if latest > now && self.settings.tiering == Tiering::Copying => segment.modified(),
+            latest => Ok(latest),
+        }
+    }
+
     fn is_too_old(&self, segment: &Segment, now: Timestamp) -> io::Result<bool> {
         let (max_age_ms, _) = self.settings.local_limits();
         let now = now.saturating_add(advanced_ms(&self.advances, segment));
         let is_expired = |time: Timestamp| now.saturating_sub(time) > max_age_ms;
-        let has_expired = || latest_time(segment).map(is_expired);
+        let has_expired = || self.aged_since(segment, now).map(is_expired);
         if max_age_ms < 0 || !has_expired()? {
             return Ok(false);
         }

@@ -89,7 +89,7 @@ impl LogDirs {
             let start = log.log_start();
             let applied = log.apply_retention(now);
             moved.extend((log.log_start() != start).then(|| log.clone()));
-            applied.map(|_| log.retention().next_due())
+            applied.map(|_| log.retention().next_due(now))
         });
         moved
     }

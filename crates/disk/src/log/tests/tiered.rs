@@ -103,3 +103,19 @@ fn retries_of_batches_in_the_tier_are_recognized_even_if_their_timestamps_are_ol
         assert_eq!(recognized(&world, 0..7), [2, 3, 4, 5, 6]);
     }
 }
+
+#[test]
+fn a_timestamp_in_the_future_does_not_keep_a_copied_segment_on_the_local_disk() {
+    const HOUR: i64 = 3_600_000;
+    let mut world = World::small_segments();
+    world.set(|settings| (settings.tiering, settings.local_retention_ms) = (Tiering::Copying, HOUR));
+    // The file has the real time, so the record needs a timestamp that is later than that.
+    world.now = 10 * NOW;
+    world.fill(30);
+    let written = world.log.segments()[0].modified().unwrap();
+    assert_eq!(world.log.apply_retention(written + 2 * HOUR).unwrap(), 0, "not copied");
+    let end = world.log.next_to_copy().unwrap().0.end;
+    world.log.set_copied_end(end, Some(0));
+    assert_eq!(world.log.apply_retention(written + HOUR).unwrap(), 0);
+    assert_eq!(world.log.apply_retention(written + HOUR + 1).unwrap(), 1);
+}
