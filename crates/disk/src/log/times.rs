@@ -10,6 +10,7 @@ use ottla_records::batch::Batch;
 use ottla_records::header::{BatchHeader, HEADER_SIZE};
 use ottla_records::reader::skim;
 use ottla_types::{LeaderEpoch, NO_TIMESTAMP, Offset, Timestamp};
+use std::cell::Cell;
 use std::sync::Arc;
 
 /// A record that was found by its timestamp.
@@ -46,8 +47,10 @@ impl Log {
         Ok(None)
     }
 
-    /// The record with the largest timestamp. If several have it, the first one.
+    /// The record with the largest timestamp that is not below the local start offset. If several have it, the first
+    /// one.
     pub fn max_timestamp_offset(&self) -> Result<Option<TimedOffset>, ReadError> {
+        let start = self.local_start();
         let segments = self.segments();
         let mut best: Option<(TimeEntry, &Arc<Segment>)> = None;
         for segment in segments.iter() {
@@ -61,10 +64,41 @@ impl Log {
             return self.offset_for_timestamp(NO_TIMESTAMP);
         };
         let largest = entry.timestamp;
-        let from = entry.offset;
         let wanted = |header: &BatchHeader| header.max_timestamp == largest;
-        first_record(segment, from, wanted, |timestamp, _| timestamp == largest)
+        let matches = |timestamp, offset| timestamp == largest && offset >= start;
+        if let Some(found) = first_record(segment, entry.offset, wanted, matches)? {
+            return Ok(Some(found));
+        }
+        // DeleteRecords has removed that record, but its segment is still there.
+        let mut largest = NO_TIMESTAMP;
+        for segment in segments.iter() {
+            largest = largest.max(largest_timestamp_from(segment, start)?);
+        }
+        self.offset_for_timestamp(largest)
     }
+}
+
+/// Returns the largest timestamp of the segment's records from offset `start` on. If the segment begins earlier, this
+/// reads the headers of its remaining batches, and the records of the batch that contains `start`.
+fn largest_timestamp_from(segment: &Segment, start: Offset) -> Result<Timestamp, ReadError> {
+    if segment.base_offset >= start {
+        return Ok(segment.largest()?.timestamp);
+    }
+    let largest = Cell::new(NO_TIMESTAMP);
+    let note = |timestamp: Timestamp, offset: Offset| {
+        if offset >= start {
+            largest.set(largest.get().max(timestamp));
+        }
+    };
+    let needs_records = |header: &BatchHeader| {
+        note(header.max_timestamp, header.base_offset);
+        header.base_offset < start
+    };
+    first_record(segment, start, needs_records, |timestamp, offset| {
+        note(timestamp, offset);
+        false
+    })?;
+    Ok(largest.get())
 }
 
 /// Searches the segment, beginning with the batch that holds `from`. `wanted` selects batches, `matches` selects a

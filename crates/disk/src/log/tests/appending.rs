@@ -192,6 +192,28 @@ fn records_are_found_by_timestamp() {
 }
 
 #[test]
+fn the_record_with_the_largest_timestamp_is_never_a_deleted_one() {
+    let world = World::small_segments();
+    // Two batches fit into a segment.
+    let times = [[9, 1], [8, 2], [3, 7], [7, 6], [4, 5], [1, 2]];
+    for batch_times in times {
+        world.append(&batch(&batch_times.map(|time| NOW + time), 200)).unwrap();
+    }
+    assert!(world.log.segments().len() > 1);
+    for start in 0..=12 {
+        world.log.delete_records(start).unwrap();
+        let remaining = (0..).zip(times.as_flattened()).skip(start as usize);
+        let expected = remaining.min_by_key(|(_, time)| -**time);
+        let found = world.log.max_timestamp_offset().unwrap();
+        assert_eq!(
+            found.map(|found| (found.offset, found.timestamp)),
+            expected.map(|(offset, time)| (offset, NOW + time)),
+            "from offset {start}"
+        );
+    }
+}
+
+#[test]
 fn a_batch_larger_than_a_segment_is_refused() {
     let world = World::small_segments();
     let refused = world.append(&batch(&[NOW], 2_000)).unwrap_err();
