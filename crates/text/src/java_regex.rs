@@ -85,6 +85,17 @@ impl Replacement {
         Ok(Replacement { pattern, pieces })
     }
 
+    /// Like `new`, for a pattern that must match the whole name.
+    pub fn whole(pattern: &str, replacement: &str) -> Result<Replacement, RegexError> {
+        let pattern = whole(pattern)?;
+        let pieces = pieces(replacement, &pattern).map_err(RegexError)?;
+        Ok(Replacement { pattern, pieces })
+    }
+
+    pub fn is_match(&self, name: &str) -> bool {
+        self.pattern.is_match(name)
+    }
+
     /// Replaces the first match.
     pub fn first(&self, name: &str) -> String {
         self.replaced(name, 1)

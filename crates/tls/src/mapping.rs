@@ -4,9 +4,7 @@
 //! `U` for lower or upper case. The first rule whose pattern matches the whole name is used.
 
 use crate::TlsError;
-use ottla_text::java_regex;
 use ottla_text::java_regex::Replacement;
-use regex::Regex;
 
 /// The parsed rules.
 #[derive(Clone)]
@@ -20,8 +18,7 @@ pub struct Rules {
 enum Rule {
     Default,
     Replace {
-        /// The pattern anchored at both ends, which decides whether the rule applies.
-        whole: Regex,
+        /// Its pattern must match the whole name, and the principal is built from that same match (#24010).
         replacement: Replacement,
         case: Case,
     },
@@ -119,25 +116,19 @@ impl Rule {
     fn replace(pattern: &str, replacement: &str, case: Case) -> Result<Rule, TlsError> {
         let invalid = |reason| format!("Invalid rule: {reason}");
         Ok(Rule::Replace {
-            replacement: Replacement::new(pattern, replacement).map_err(invalid)?,
-            whole: java_regex::whole(pattern).map_err(invalid)?,
+            replacement: Replacement::whole(pattern, replacement).map_err(invalid)?,
             case,
         })
     }
 
     fn apply(&self, name: &str) -> Option<String> {
-        let Rule::Replace {
-            whole,
-            replacement,
-            case,
-        } = self
-        else {
+        let Rule::Replace { replacement, case } = self else {
             return Some(name.to_owned());
         };
-        if !whole.is_match(name) {
+        if !replacement.is_match(name) {
             return None;
         }
-        let replaced = replacement.all(name);
+        let replaced = replacement.first(name);
         Some(match case {
             Case::Kept => replaced,
             Case::Lower => replaced.to_lowercase(),
@@ -150,7 +141,7 @@ impl Rule {
 mod tests {
     use super::*;
 
-    /// Results of Apache Kafka 4.3.1. `None` means that Kafka refuses the rules or the name.
+    /// Results of Apache Kafka 4.3.1 with the fix #24010. `None` means that Kafka refuses the rules or the name.
     #[test]
     fn certificate_names_are_mapped_to_the_same_principals_as_in_kafka() {
         const DUKE: &str = "CN=Duke,OU=ServiceUsers,O=Org,C=US";
@@ -171,12 +162,11 @@ mod tests {
                 DUKE,
                 Some("duke2-cn=duke,ou=serviceusers,o=org,c=us"),
             ),
-            ("RULE:.*/user/", DUKE, Some("useruser")),
-            (
-                "RULE:(.*)/user$1/",
-                DUKE,
-                Some("userCN=Duke,OU=ServiceUsers,O=Org,C=USuser"),
-            ),
+            ("RULE:.*/user/", DUKE, Some("user")),
+            ("RULE:(.*)/user$1/", "CN=Duke", Some("userCN=Duke")),
+            ("RULE:CN=(.*?),OU=.*?/$1/", "CN=bob,OU=eng", Some("bob")),
+            ("RULE:CN=(\\w+)|CN=(\\w+),.*/$1$2/", "CN=bob,OU=eng", Some("bob")),
+            ("RULE:^CN=([a-z]*).*$/$1/,DEFAULT", "CN=_service", Some("")),
             ("RULE:CN=Duke.*/$1/", DUKE, None),
             ("RULE:CN=Duke.*/a\\/b/", DUKE, Some("a/b")),
             ("RULE:^CN=(.*?)\\/x.*$/$1/", "CN=Duke/x, OU=\\,a,O=Org", Some("Duke")),
