@@ -187,6 +187,26 @@ fn a_request_sent_together_with_a_tls_close_notify_is_answered() {
     }
 }
 
+/// A proxy may end the TLS session and leave the TCP connection open (KAFKA-21341).
+#[test]
+fn a_tls_close_notify_after_a_request_closes_the_connection_without_a_tcp_close() {
+    let world = World::new();
+    let broker = world.broker(&world.own()).start();
+    let mut client = connect(broker.port, &world.authority, None).unwrap();
+    client.metadata().unwrap();
+    let StreamOwned { conn, sock } = &mut client.stream;
+    let request = frame(&MetadataRequest::default(), 9, 7);
+    conn.writer().write_all(&request).unwrap();
+    conn.send_close_notify();
+    let mut both = Vec::new();
+    while conn.wants_write() {
+        conn.write_tls(&mut both).unwrap();
+    }
+    sock.write_all(&both).unwrap();
+    client.answer::<MetadataResponse>(9, 7).unwrap();
+    client.stream.sock.read_to_end(&mut Vec::new()).unwrap();
+}
+
 #[test]
 fn a_client_can_update_its_tls_keys() {
     let world = World::new();
