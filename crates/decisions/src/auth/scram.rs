@@ -48,6 +48,14 @@ impl Mechanism {
         }
     }
 
+    /// The length of a hash, and so of a salted password and of each key.
+    pub(crate) fn digest_bytes(self) -> usize {
+        match self {
+            Mechanism::Sha256 => 32,
+            Mechanism::Sha512 => 64,
+        }
+    }
+
     fn hmac(self, key: &[u8], parts: &[&[u8]]) -> Vec<u8> {
         fn run<M: Mac + KeyInit>(key: &[u8], parts: &[&[u8]]) -> Vec<u8> {
             // HMAC accepts keys of any length, so this cannot fail.

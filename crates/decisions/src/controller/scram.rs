@@ -18,6 +18,8 @@ use std::collections::BTreeMap;
 
 /// Maximum number of PBKDF2 iterations, as in Kafka.
 const MAX_ITERATIONS: i32 = 16384;
+/// Kafka's limit. The salt is sent to clients that have not authenticated yet.
+const MAX_SALT_BYTES: usize = 1_024;
 
 impl Controller {
     /// Sets and deletes SCRAM credentials (KIP-554). A user may appear only once in a request, even with different
@@ -103,6 +105,10 @@ fn upsert(wanted: &ScramCredentialUpsertion) -> Result<MetadataRecord, Refusal> 
     match wanted.iterations {
         ..MIN_ITERATIONS => return unacceptable("Too few iterations"),
         MAX_ITERATIONS.. if wanted.iterations > MAX_ITERATIONS => return unacceptable("Too many iterations"),
+        _ if wanted.salt.len() > MAX_SALT_BYTES => return unacceptable("Salt is too long"),
+        _ if wanted.salted_password.len() != mechanism.digest_bytes() => {
+            return unacceptable("Invalid salted password length");
+        }
         _ => {}
     }
     Ok(MetadataRecord::UserScramCredential(UserScramCredentialRecord {
@@ -128,7 +134,7 @@ mod tests {
             mechanism,
             iterations,
             salt: Bytes::from_static(b"salt"),
-            salted_password: Bytes::from_static(b"password"),
+            salted_password: vec![7; if mechanism == 2 { 64 } else { 32 }].into(),
         }
     }
 
@@ -180,5 +186,24 @@ mod tests {
         };
         world.run(|controller, _| controller.alter_scram(&request));
         assert!(world.image().scram("good", 2).is_none());
+    }
+
+    #[test]
+    fn the_salt_and_the_salted_password_must_have_plausible_lengths() {
+        for (mechanism, salt, salted_password, message) in [
+            (1, 1_024, 32, None),
+            (1, 1_025, 32, Some("Salt is too long")),
+            (1, 16, 0, Some("Invalid salted password length")),
+            (1, 16, 64, Some("Invalid salted password length")),
+            (2, 16, 32, Some("Invalid salted password length")),
+        ] {
+            let wanted = ScramCredentialUpsertion {
+                salt: vec![1; salt].into(),
+                salted_password: vec![1; salted_password].into(),
+                ..upsertion("user", mechanism, 4096)
+            };
+            let (code, actual) = answer(&upsert(&wanted).map(drop));
+            assert_eq!((code, actual.as_deref()), (message.map_or(0, |_| 93), message));
+        }
     }
 }
