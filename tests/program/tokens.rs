@@ -102,6 +102,26 @@ fn a_delegation_token_can_be_used_until_it_is_revoked() {
 }
 
 #[test]
+fn the_responses_to_a_login_do_not_reveal_whether_a_token_exists() {
+    let folder = TestFolder::make();
+    let broker = start(&folder);
+    let mut alice = alice(&broker);
+    let token = make(&mut alice, -1);
+    // Returns the challenge without its random nonce, and the error for a wrong proof.
+    let guess = || {
+        let mut client = users::name_mechanism(broker.address(), "SCRAM-SHA-256");
+        let first = client.authenticate(&format!("n,,n={},r=nonce,tokenauth=true", token.token_id));
+        let challenge = String::from_utf8(first.auth_bytes.to_vec()).unwrap();
+        let (nonce, salt_and_iterations) = challenge.split_once(',').expect("a challenge");
+        let last = client.authenticate(&format!("c=biws,{nonce},p={}", BASE64_STANDARD.encode([0; 32])));
+        (salt_and_iterations.to_owned(), last.error_code, last.error_message)
+    };
+    let while_it_exists = guess();
+    end(&mut alice, &token);
+    assert_eq!(guess(), while_it_exists);
+}
+
+#[test]
 fn tokens_can_be_created_after_reauthentication_with_a_password() {
     let folder = TestFolder::make();
     let broker = start(&folder);

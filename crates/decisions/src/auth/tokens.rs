@@ -40,6 +40,18 @@ impl Secret<'_> {
     }
 }
 
+/// Returns a credential for an unknown token id that no password matches. It has the salt and the iterations that
+/// `Secret::credential` would choose, so that the challenge does not reveal whether the token exists.
+pub(crate) fn decoy_credential(token_id: &str, hash: Mechanism) -> ScramCredential {
+    let key = vec![0; hash.digest_bytes()];
+    ScramCredential {
+        salt: token_id.as_bytes().to_vec().into(),
+        stored_key: key.clone().into(),
+        server_key: key.into(),
+        iterations: MIN_ITERATIONS,
+    }
+}
+
 /// Whether the token has passed its expiry time or its maximum lifetime.
 pub fn is_expired(token: &DelegationToken, now: Timestamp) -> bool {
     token.max_timestamp < now || token.expiration_timestamp < now

@@ -186,7 +186,9 @@ impl Users for UserDirectory {
         let key = format!("user_{user}");
         let own = self.login.as_ref().filter(|login| login.module == PLAIN);
         let known = own.and_then(|login| login.options.get(&key));
-        known.is_some_and(|known| same(known.as_bytes(), password.as_bytes()))
+        // Also compared for unknown users, so that the response time does not reveal which users exist.
+        let expected = known.map_or(password, |known| known.as_str());
+        same(expected.as_bytes(), password.as_bytes()) && known.is_some()
     }
 
     fn has_token(&self, token: &str) -> Option<Proven> {

@@ -8,6 +8,7 @@
 
 use crate::auth::sasl::{Denied, Proven, Step, Users, same};
 use crate::auth::scram::{MIN_ITERATIONS, Mechanism};
+use crate::auth::tokens::decoy_credential;
 use crate::metadata::ScramCredential;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -28,7 +29,8 @@ pub struct Server {
 
 /// The server's state between the two messages of a client.
 struct PendingChallenge {
-    user: String,
+    /// `None` if the client has named an unknown delegation token. The login then fails like one with a wrong password.
+    user: Option<String>,
     credential: ScramCredential,
     /// When the delegation token expires, if the client logs in with one.
     token_until: Option<Timestamp>,
@@ -63,13 +65,14 @@ impl Server {
             return Err(malformed);
         };
         let (user, credential, token_until) = if first.is_token {
-            let token = users.token(&first.user, self.hash);
-            let token = token.ok_or(Denied::Hidden("no such delegation token, or it has expired"))?;
-            (token.owner, token.credential, Some(token.until))
+            match users.token(&first.user, self.hash) {
+                Some(token) => (Some(token.owner), token.credential, Some(token.until)),
+                None => (None, decoy_credential(&first.user, self.hash), None),
+            }
         } else {
             let credential = users.scram(&first.user, self.hash);
             let credential = credential.ok_or(Denied::Hidden("no such user, or no credential for this mechanism"))?;
-            (first.user.clone(), credential, None)
+            (Some(first.user.clone()), credential, None)
         };
         if !first.wanted.is_empty() && first.wanted != first.user {
             return Err(Denied::Told(
@@ -115,6 +118,9 @@ fn finish(hash: Mechanism, asked: PendingChallenge, token: &str) -> Result<Step,
     let Ok(proof) = BASE64_STANDARD.decode(proof) else {
         return Err(malformed);
     };
+    let user = asked
+        .user
+        .ok_or(Denied::Hidden("no such delegation token, or it has expired"))?;
     let signed = format!("{},{unsigned}", asked.so_far);
     let known = &asked.credential.stored_key;
     if !same(&hash.key_behind(&proof, known, signed.as_bytes()), known) {
@@ -122,7 +128,7 @@ fn finish(hash: Mechanism, asked: PendingChallenge, token: &str) -> Result<Step,
     }
     let signature = hash.sign(&asked.credential.server_key, signed.as_bytes());
     let proven = Proven {
-        user: asked.user,
+        user,
         until: asked.token_until,
         by_token: asked.token_until.is_some(),
     };
@@ -402,7 +408,6 @@ mod tests {
             "n,,n=user,r=a,=1",
             "n,a=other,n=user,r=a",
             "n,,n=nobody,r=a",
-            "n,,n=user,r=a,tokenauth=true",
             "n,,n=token,r=a",
             "n,,n=token,r=a,tokenauth=false",
             LAST,
