@@ -8,6 +8,7 @@ use crate::support::transactional::Producer;
 use crate::support::users::AUTHORIZER;
 use crate::support::{Start, TestFolder, free_address, http, roles, users};
 use bytes::Bytes;
+use ottla_client::client::requests;
 use ottla_messages::Message;
 use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use ottla_messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
@@ -19,9 +20,12 @@ use ottla_messages::fetch_response::FetchResponse;
 use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
 use ottla_messages::find_coordinator_response::FindCoordinatorResponse;
 use ottla_messages::join_group_response::JoinGroupResponse;
+use ottla_messages::list_offsets_request::ListOffsetsRequest;
+use ottla_messages::list_offsets_response::ListOffsetsResponse;
 use ottla_messages::sync_group_request::SyncGroupRequest;
 use ottla_messages::sync_group_response::SyncGroupResponse;
 use ottla_node::api::APIS;
+use ottla_types::ErrorCode;
 use protocol_tests::codec::decode;
 use protocol_tests::declarations::Declarations;
 use protocol_tests::sample::{Plan, fill};
@@ -273,7 +277,7 @@ fn a_fetch_session_can_only_be_used_by_the_user_that_began_it() {
 }
 
 #[test]
-fn no_fetch_session_is_created_if_the_client_may_read_none_of_the_topics() {
+fn no_fetch_session_contains_a_partition_that_is_denied_or_unknown() {
     let folder = TestFolder::make();
     let broker = users::broker(folder.path()).start();
     let mut admin = users::come(broker.address(), "admin");
@@ -283,16 +287,44 @@ fn no_fetch_session_is_created_if_the_client_may_read_none_of_the_topics() {
     admin.await_leaders().unwrap();
     admin.allow("alice", READ, (TOPIC, "open"));
     let mut alice = users::come(broker.address(), "alice");
-    let mut both = fetch_request("open", 0, 0);
-    both.topics.extend(fetch_request("hidden", 0, 0).topics);
-    for (request, is_kept) in [(fetch_request("hidden", 0, 0), false), (both, true)] {
-        let answer = fetch_in_session(&mut alice, request, 0, 0);
-        let told = answer.responses.iter().filter(|topic| topic.topic == "hidden");
-        assert!(
-            told.flat_map(|topic| &topic.partitions)
-                .all(|told| told.error_code == TOPIC_DENIED)
-        );
-        assert_eq!(answer.session_id != 0, is_kept);
+    let without_partitions = fetch_in_session(&mut alice, FetchRequest::default(), 0, 0);
+    assert_eq!(without_partitions.session_id, 0);
+    let unknown = ErrorCode::UnknownTopicOrPartition.code();
+    for (topic, partition, error) in [("hidden", 0, TOPIC_DENIED), ("open", 1, unknown)] {
+        let mut both = fetch_request("open", 0, 0);
+        both.topics.extend(fetch_request(topic, partition, 0).topics);
+        assert_eq!(fetch_in_session(&mut alice, both, 0, 0).session_id, 0);
+
+        let id = fetch_in_session(&mut alice, fetch_request("open", 0, 0), 0, 0).session_id;
+        let added = fetch_in_session(&mut alice, fetch_request(topic, partition, 0), id, 1);
+        assert_eq!((added.error_code, added.session_id), (0, 0));
+        assert_eq!(added.responses[0].partitions[0].error_code, error);
+        let next = fetch_in_session(&mut alice, FetchRequest::default(), id, 2);
+        assert_eq!(next.error_code, ErrorCode::FetchSessionIdNotFound.code());
+    }
+}
+
+#[test]
+fn listing_offsets_as_a_replica_requires_cluster_action_instead_of_describe() {
+    const CLUSTER_ACTION: i8 = 9;
+    const CLUSTER: i8 = 4;
+    let folder = TestFolder::make();
+    let broker = users::broker(folder.path()).start();
+    let mut admin = users::come(broker.address(), "admin");
+    admin.create_ready_topic("t", 1, &[]);
+    admin.allow("alice", DESCRIBE, (TOPIC, "t"));
+    admin.allow("bob", CLUSTER_ACTION, (CLUSTER, "kafka-cluster"));
+    for (replica_id, allowed) in [(-1, "alice"), (-2, "bob"), (2, "bob")] {
+        let request = ListOffsetsRequest {
+            replica_id,
+            ..requests::list_offsets_of("t", [(0, -1)], -1)
+        };
+        for user in ["alice", "bob"] {
+            let response: ListOffsetsResponse = users::come(broker.address(), user).call(7, &request).unwrap();
+            let expected = if user == allowed { 0 } else { TOPIC_DENIED };
+            let actual = response.topics[0].partitions[0].error_code;
+            assert_eq!(actual, expected, "{user} as replica {replica_id}");
+        }
     }
 }
 

@@ -38,7 +38,12 @@ impl Consumer {
     fn fetch(&mut self) -> Vec<PartitionData> {
         let answer: FetchResponse = self.client.call(12, &self.next).unwrap();
         assert_eq!(answer.error_code, 0);
-        (self.next.session_id, self.next.session_epoch) = (answer.session_id, self.next.session_epoch + 1);
+        self.next.session_id = answer.session_id;
+        self.next.session_epoch = if answer.session_id == 0 {
+            0
+        } else {
+            self.next.session_epoch + 1
+        };
         (self.next.topics, self.next.forgotten_topics_data) = Default::default();
         answer
             .responses
@@ -58,7 +63,9 @@ impl Consumer {
     fn until(&mut self, expected: impl Fn(&PartitionData) -> bool) {
         (self.next.min_bytes, self.next.max_wait_ms) = (1, 20);
         wait_until(|| self.fetch().iter().any(&expected));
-        self.fetch();
+        if self.next.session_id != 0 {
+            self.fetch();
+        }
     }
 }
 
@@ -202,7 +209,10 @@ fn an_idle_partition_is_denied_after_its_acl_is_removed_and_served_after_it_is_b
     let _: DeleteAclsResponse = admin.call(3, &DeleteAclsRequest { filters }).unwrap();
     consumer.until(|told| told.error_code == ErrorCode::TopicAuthorizationFailed.code());
     produce(&mut admin, 0);
+    // The denial has ended the session, so each request must name the partition again.
+    consumer.seek(0, 1);
     assert!(consumer.with_records().is_empty());
     admin.allow("alice", READ, (TOPIC, "t"));
+    consumer.seek(0, 1);
     assert_eq!(consumer.with_records(), [0]);
 }

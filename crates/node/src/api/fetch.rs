@@ -83,11 +83,6 @@ pub async fn handle(
         Ok(answers) => answers,
         Err(pause_ms) => return throttled_answer(partitions, fetch, pause_ms),
     };
-    // The number of sessions is limited, so a client that may read none of the partitions gets none.
-    if fetch.kind == FetchKind::Full && !answers.is_empty() && answers.iter().all(|(key, _)| client.check(key).is_err())
-    {
-        fetch.kind = FetchKind::Sessionless;
-    }
     let mut response = begin_response(cx, partitions, &client, &mut answers);
     let new_session = NewSession {
         owner: cx.peer.principal.name.clone(),
@@ -211,6 +206,7 @@ async fn read_within_quotas(
     let allowed = quota.as_ref().map_or(u32::MAX, |quota| cx.max_fetch_bytes(quota));
     let max_bytes = allowed.min(request.max_bytes.min(config.fetch_max_bytes()).max(0) as u32);
     let by_rack = is_consumer && !request.rack_id.is_empty() && config.selects_replicas_by_rack();
+    let is_node = client.is_node;
     let mut reader = FetchReader {
         replicas: &partitions.replicas,
         brokers,
@@ -238,6 +234,7 @@ async fn read_within_quotas(
     } else {
         (reading.await, 0)
     };
+    partitions.sessions.end_if_unusable(fetch, &read.answers, is_node);
     if !is_consumer {
         brokers.replication.bytes_out.add(read.bytes as u64);
     }

@@ -53,8 +53,11 @@ pub async fn handle(
     let mut response = ListOffsetsResponse::default();
     let mut denied = Vec::new();
     let mut remote = Vec::new();
+    // Replicas also see offsets that are not committed yet, so Describe is not enough for them (#24419).
+    let is_allowed_as_replica =
+        (request.replica_id != CONSUMER).then(|| cx.allows(Operation::ClusterAction, Resource::Cluster));
     for topic in &request.topics {
-        if !cx.allows(Operation::Describe, Resource::Topic(&topic.name)) {
+        if !is_allowed_as_replica.unwrap_or_else(|| cx.allows(Operation::Describe, Resource::Topic(&topic.name))) {
             let refuse = |wanted: &ListOffsetsPartition| {
                 encode(
                     wanted.partition_index,

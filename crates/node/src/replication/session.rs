@@ -257,6 +257,26 @@ impl Sessions {
         Ok((partitions, session.epoch))
     }
 
+    /// Makes a fetch sessionless if it has no partitions, a denied one, or one that is unknown to a consumer. The
+    /// number of sessions is limited, so clients must not be able to occupy them without reading anything. A follower
+    /// keeps its session for an unknown partition, because it often learns of a new topic before its leader does.
+    pub fn end_if_unusable(&self, fetch: &mut Fetch, answers: &[(Key, PartitionData)], privileged: bool) {
+        let is_unusable = |(_, answer): &(Key, PartitionData)| match ErrorCode::from_code(answer.error_code) {
+            ErrorCode::TopicAuthorizationFailed => true,
+            ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => !privileged,
+            _ => false,
+        };
+        if fetch.kind == FetchKind::Sessionless {
+            return;
+        }
+        if fetch.partitions.entries.is_empty() || answers.iter().any(is_unusable) {
+            if let FetchKind::Incremental { id, .. } = fetch.kind {
+                let _ended = self.cache.lock().remove(id);
+            }
+            fetch.kind = FetchKind::Sessionless;
+        }
+    }
+
     /// Ends a fetch, and stores what the client will know after its response. Returns the session id.
     pub fn close(
         &self,
@@ -507,7 +527,7 @@ mod tests {
             let partitions = Vec::from_iter(0..count as i32);
             let fetch = sessions.open(Uptime(1), opening(7, 1, &partitions)).unwrap();
             let mut answers = Vec::from_iter(partitions.iter().map(|partition| answer(*partition, -1, b"")));
-            answers.iter_mut().for_each(|(_, answer)| answer.error_code = 29);
+            answers.iter_mut().for_each(|(_, answer)| answer.error_code = 6);
             assert_eq!(sessions.close(Uptime(1), fetch, &answers, new_session()), Ok(7));
             assert_eq!(sessions.open(Uptime(2), opening(7, 2, &[])).err(), error);
         }
