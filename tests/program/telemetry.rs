@@ -9,13 +9,13 @@ use ottla_messages::get_telemetry_subscriptions_response::GetTelemetrySubscripti
 use ottla_messages::push_telemetry_request::PushTelemetryRequest;
 use ottla_messages::push_telemetry_response::PushTelemetryResponse;
 use ottla_records::compress::{Codec, Compression, compress};
+use ottla_types::{ErrorCode, Uuid};
 use std::io::{BufRead, BufReader, Read};
 use std::net::TcpListener;
 
 /// The resource type of subscriptions.
 const CLIENT_METRICS: i8 = 16;
 const PUSH_TELEMETRY: i16 = 72;
-const INVALID_RECORD: i16 = 87;
 
 /// A short field of Protocol Buffers with a string or a message.
 fn field(number: u8, content: &[u8]) -> Vec<u8> {
@@ -97,12 +97,27 @@ fn metrics_that_are_too_large_when_decompressed_are_refused() {
     let broker = start.set("ottla.http.listener", &http).start();
     let mut client = broker.client();
     assert_eq!(push(&mut client, &gauge("m", 1.0).repeat(10)), 0);
-    assert_eq!(push(&mut client, &gauge("m", 1.0).repeat(100)), INVALID_RECORD);
+    let too_large = push(&mut client, &gauge("m", 1.0).repeat(100));
+    assert_eq!(too_large, ErrorCode::TelemetryTooLarge.code());
 }
 
 #[test]
-fn without_an_exporter_clients_are_not_invited_to_push() {
+fn a_reserved_client_instance_id_gets_no_subscription() {
+    let folder = TestFolder::make();
+    let broker = Start::on(folder.path())
+        .set("ottla.http.listener", &free_address())
+        .start();
+    let request = GetTelemetrySubscriptionsRequest {
+        client_instance_id: Uuid::ONE,
+    };
+    let response: GetTelemetrySubscriptionsResponse = broker.client().call(0, &request).unwrap();
+    assert_eq!(response.error_code, ErrorCode::InvalidRequest.code());
+}
+
+#[test]
+fn without_an_exporter_the_telemetry_apis_are_neither_advertised_nor_served() {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
     assert!(!is_advertised(&mut broker.client()));
+    assert_eq!(push(&mut broker.client(), &[]), ErrorCode::UnsupportedVersion.code());
 }

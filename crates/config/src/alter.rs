@@ -424,7 +424,7 @@ pub fn client_match(pattern: &str) -> Option<(&str, &str)> {
     let (name, expression) = pattern.split_once('=')?;
     let name = name.trim();
     let expression = expression.trim();
-    let sound = KNOWN.contains(&name) && !expression.contains('=') && is_expression(expression);
+    let sound = KNOWN.contains(&name) && is_expression(expression);
     sound.then_some((name, expression))
 }
 
@@ -708,7 +708,7 @@ mod tests {
             let error = rules.check(ResourceType::ClientMetrics, resource, &Properties::new(), &outcomes);
             assert_eq!(error.map_err(|error| error.message()), Err(message.to_owned()));
         }
-        let outcomes = [outcome("match", Some("client_id=a.*, client_software_name = Java"))];
+        let outcomes = [outcome("match", Some("client_id=a=.*, client_software_name = Java"))];
         assert_eq!(
             rules.check(ResourceType::ClientMetrics, "s", &Properties::new(), &outcomes),
             Ok(())

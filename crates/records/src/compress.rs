@@ -131,7 +131,8 @@ pub fn decompress(codec: Codec, bytes: &[u8], limit: usize) -> io::Result<Vec<u8
         .take(limit as u64 + 1)
         .read_to_end(&mut out)?;
     if out.len() > limit {
-        return Err(io::Error::other("the batch is larger than allowed when decompressed"));
+        let message = "the batch is larger than allowed when decompressed";
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, message));
     }
     Ok(out)
 }

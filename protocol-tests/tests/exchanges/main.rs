@@ -1,8 +1,9 @@
 //! Runs the scripts and compares all responses with those of Apache Kafka, which are stored in `expected/` (`RECORD=1`
 //! records them again). `exchanges/` runs against the broker at `BOOTSTRAP_SERVERS`, `controller/` against the
 //! controller-only node at `CONTROLLER_SERVERS`, and `access/` against the broker with users at `SASL_SERVERS`.
-//! `kafka-4.4/` has what that release added, and runs against the broker at `KAFKA_4_4_SERVERS`. Without these
-//! variables, the test starts the nodes itself. Each response must also pass the independent codec.
+//! `kafka-4.4/` has what that release added, and runs against the broker at `KAFKA_4_4_SERVERS`, and
+//! `telemetry/` against the one at `TELEMETRY_SERVERS`. Without these variables, the test starts the nodes itself. Each
+//! response must also pass the independent codec.
 //!
 //! An exchange that a script marks as `fixed` is a named exception: the recorded release has a bug there. Its expected
 //! response is Ottla's, and it is not compared when the scripts run against Kafka.
@@ -35,6 +36,11 @@ fn authorization_matches_apache_kafka() {
 #[test]
 fn the_additions_of_kafka_4_4_match_that_release() {
     run_scripts("kafka-4.4", "KAFKA_4_4_SERVERS", Server::of_release_4_4);
+}
+
+#[test]
+fn client_telemetry_matches_apache_kafka() {
+    run_scripts("telemetry", "TELEMETRY_SERVERS", Server::with_telemetry);
 }
 
 fn run_scripts(folder: &str, variable: &str, start: fn() -> Server) {

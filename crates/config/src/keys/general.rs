@@ -77,7 +77,7 @@ keys! { GENERAL:
     "metrics.sample.window.ms" Long = "30000", AtLeast(1), Low, ReadOnly,
         "Time that one sample of a metric covers.";
     "telemetry.max.bytes" Int = "1048576", AtLeast(1), Low, ReadOnly,
-        "Largest push of client metrics that is accepted, as it comes on the wire.";
+        "Largest push of client metrics that is accepted, both before and after decompression.";
     "quota.window.num" Int = "11", AtLeast(1), Low, ReadOnly,
         "Samples that client quotas are computed from.";
     "quota.window.size.seconds" Int = "1", AtLeast(1), Low, ReadOnly,

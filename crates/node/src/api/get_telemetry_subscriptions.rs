@@ -6,7 +6,7 @@ use crate::session::telemetry::Subscription;
 use ottla_messages::Failing;
 use ottla_messages::get_telemetry_subscriptions_request::GetTelemetrySubscriptionsRequest;
 use ottla_messages::get_telemetry_subscriptions_response::GetTelemetrySubscriptionsResponse;
-use ottla_types::Uuid;
+use ottla_types::{ErrorCode, Uuid};
 
 /// The accepted compression types: zstd, lz4, gzip and snappy.
 const COMPRESSIONS: [i8; 4] = [4, 3, 1, 2];
@@ -17,9 +17,14 @@ pub async fn handle(
     metadata: &Metadata,
     request: GetTelemetrySubscriptionsRequest,
 ) -> GetTelemetrySubscriptionsResponse {
+    if !process.client_metrics.is_on() {
+        return GetTelemetrySubscriptionsResponse::failed(ErrorCode::UnsupportedVersion.code());
+    }
     // A client that has no instance id yet sends zero, and gets one with this response.
     let instance = match request.client_instance_id {
         Uuid::ZERO => (process.fresh_id)(),
+        // This id is reserved, so no push with it would be accepted.
+        Uuid::ONE => return GetTelemetrySubscriptionsResponse::failed(ErrorCode::InvalidRequest.code()),
         known => known,
     };
     let subscription = Subscription::of(cx, &metadata.image(), instance);

@@ -341,8 +341,8 @@ apis! {
 /// API keys with their last unstable version, which Kafka may still change: InitProducerId v6 (KIP-939).
 const UNSTABLE: &[(i16, i16)] = &[(22, 6)];
 
-/// GetTelemetrySubscriptions and PushTelemetry. They are always served, but ApiVersions lists them only if the metrics
-/// are exported, as in Kafka.
+/// GetTelemetrySubscriptions and PushTelemetry. They are served and listed by ApiVersions only if the metrics are
+/// exported, as in Kafka.
 pub(crate) const TELEMETRY: &[i16] = &[71, 72];
 
 /// Return value of a handler: usually just the response `T`.

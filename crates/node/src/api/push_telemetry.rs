@@ -1,6 +1,4 @@
 //! PushTelemetry (key 72, v0): receives metrics of a client (KIP-714), and exports them.
-//!
-//! Without an exporter the request is still checked against the client's subscription, as in Kafka without a plugin.
 
 use crate::services::{Metadata, Process};
 use crate::session::context::Context;
@@ -12,6 +10,7 @@ use ottla_messages::push_telemetry_response::PushTelemetryResponse;
 use ottla_records::compress::{Codec, decompress};
 use ottla_system::blocking::may_take_long;
 use ottla_types::ErrorCode;
+use std::io::ErrorKind;
 
 pub async fn handle(
     cx: &Context,
@@ -34,16 +33,23 @@ async fn push(
     metadata: &Metadata,
     request: &PushTelemetryRequest,
 ) -> Result<(), ErrorCode> {
+    if !process.client_metrics.is_on() {
+        return Err(ErrorCode::UnsupportedVersion);
+    }
     let subscription = Subscription::of(cx, &metadata.image(), request.client_instance_id);
     let max_bytes = usize::try_from(metadata.config().telemetry_max_bytes()).unwrap_or(0);
     let reporter = &cx.peer.reporter;
     let now = process.clock.uptime();
     let connection = reporter.push(now, request, &subscription, max_bytes)?;
-    if request.metrics.is_empty() || !process.client_metrics.is_on() {
+    if request.metrics.is_empty() {
         return Ok(());
     }
     let codec = Codec::from_id(request.compression_type.into()).ok_or(ErrorCode::UnsupportedCompressionType)?;
-    let metrics = decompress(codec, &request.metrics, max_bytes).map_err(|_| ErrorCode::InvalidRecord)?;
+    let metrics = decompress(codec, &request.metrics, max_bytes).map_err(|error| match error.kind() {
+        // After INVALID_RECORD, Java's client never pushes again (KAFKA-21076).
+        ErrorKind::FileTooLarge => ErrorCode::TelemetryTooLarge,
+        _ => ErrorCode::InvalidRecord,
+    })?;
     let sender = Sender {
         instance: request.client_instance_id,
         principal: cx.peer.principal.to_string(),

@@ -109,7 +109,7 @@ struct Instance {
     /// When GetTelemetrySubscriptions was last accepted.
     asked: Option<Uptime>,
     pushed: Option<Uptime>,
-    /// Whether the last push said that the client is terminating. No push may follow that one.
+    /// Whether an accepted push has said that the client is terminating. No push may follow that one.
     is_last_push: bool,
     /// Whether the client may ask for its subscription again at once, because its last push did not match it.
     is_outdated: bool,
@@ -181,8 +181,7 @@ impl Reporter {
         }
         let mut last = self.last.lock();
         last.reset_if_changed(request.client_instance_id, subscription);
-        let was_last = std::mem::replace(&mut last.is_last_push, request.terminating);
-        if was_last {
+        if last.is_last_push {
             return Err(ErrorCode::InvalidRequest);
         }
         // The first push after GetTelemetrySubscriptions may come early.
@@ -202,6 +201,8 @@ impl Reporter {
             ErrorCode::None
         };
         last.is_outdated = [ErrorCode::UnknownSubscriptionId, ErrorCode::UnsupportedCompressionType].contains(&error);
+        // A terminating client may repeat a push that was rejected (KAFKA-20898).
+        last.is_last_push = request.terminating && error.is_none();
         match error {
             ErrorCode::None => Ok(Arc::downgrade(&last.presence)),
             error => Err(error),
