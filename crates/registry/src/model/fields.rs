@@ -5,12 +5,34 @@ use serde_json::{Map, Value};
 
 pub type Object = Map<String, Value>;
 
+/// A parsed value takes up to 300 bytes, and two bytes of JSON can make one. The largest valid request has 64 KiB of
+/// metadata and 1,000 references, and so fewer values than this.
+const MAX_VALUES: usize = 50_000;
+
 pub fn parse(bytes: &[u8]) -> Result<Object> {
+    if count_values(bytes) > MAX_VALUES {
+        return Err(Code::TooLarge.because(format!("The JSON may have {MAX_VALUES} values at most")));
+    }
     match serde_json::from_slice(bytes) {
         Ok(Value::Object(object)) => Ok(object),
         Ok(_) => Err(Code::BadRequest.because("Expected a JSON object")),
         Err(error) => Err(Code::BadRequest.because(format!("Invalid JSON: {error}"))),
     }
+}
+
+/// Returns an upper bound for the number of nested values, without building them. Each follows a bracket or a comma.
+fn count_values(json: &[u8]) -> usize {
+    let (mut count, mut is_in_string) = (0, false);
+    let mut bytes = json.iter();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => is_in_string = !is_in_string,
+            b'\\' => _ = bytes.next(),
+            b'[' | b'{' | b',' if !is_in_string => count += 1,
+            _ => {}
+        }
+    }
+    count
 }
 
 /// Fields of an expected type.

@@ -56,3 +56,11 @@ fn a_full_registry_accepts_only_deletions() {
     world.run("DELETE /subjects/s0?permanent=true");
     world.register("new", fixed(1, ""));
 }
+
+#[test]
+fn a_request_with_too_many_json_values_is_rejected_before_they_are_built() {
+    let world = World::default();
+    let register = |ignored| world.refusal("POST /subjects/s/versions", with(fixed(1, ""), "ignored", ignored));
+    assert_eq!(register(vec![json!([[]]); 20_000].into()), Some(Code::TooLarge));
+    assert_eq!(register("\"[,".repeat(50_000).into()), None, "a string is one value");
+}
