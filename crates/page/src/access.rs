@@ -8,7 +8,7 @@ use crate::cluster::Cluster;
 use crate::http::{Request, Response};
 use crate::schemas::Schemas;
 use crate::sessions::Credentials;
-use crate::{Answer, Page, cluster, parse_form, required, to_json};
+use crate::{Answer, Page, cluster, max_response_bytes, parse_form, required, to_json};
 use ottla_client::client::Client;
 use ottla_client::client::settings::{ClientSettings, Login};
 use ottla_client::hosting::page::{Node, OwnListener, Writes};
@@ -301,6 +301,7 @@ impl<'a> Entry<'a> {
             timeout,
             request_timeout: timeout,
             connect_timeout: CONNECTING,
+            max_response_bytes: Some(max_response_bytes()),
         });
         client.know(node.id(), self.own.address.clone());
         Cluster::new(client, self.allows(viewer, Operation::Describe, Resource::Cluster))

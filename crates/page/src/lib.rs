@@ -36,6 +36,7 @@ use ottla_client::hosting::BoxFuture;
 use ottla_client::hosting::page::{LOGIN, Node, OwnListener, WebPage, WebUiChange, Writes};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_http::server as http_server;
+use ottla_search::LimitedBuffer;
 use ottla_system as system;
 use ottla_system::Lane;
 use ottla_types::{ErrorCode, NodeId};
@@ -275,7 +276,23 @@ struct ChangeTarget {
 }
 
 fn to_json(data: &impl Serialize) -> Answer {
-    serde_json::to_string(data).map_err(|error| Response::text(500, error.to_string()))
+    // Ids of groups and clients can have 32 KiB, and JSON needs six bytes for a control character.
+    let mut json = LimitedBuffer::new(max_response_bytes());
+    let written = serde_json::to_writer(&mut json, data)
+        .ok()
+        .and_then(|()| json.into_text());
+    written.ok_or_else(|| {
+        Response::text(
+            500,
+            "There is too much data for the web UI. Use the command line tools.",
+        )
+    })
+}
+
+/// Returns the size limit for a response of a broker, and for a response to the browser: 170 MiB, or 42 MiB if the node
+/// has 1 GiB. The longest line of a download fits into it.
+fn max_response_bytes() -> usize {
+    system::memory_budget(512 << 20) / 3
 }
 
 /// Reads the JSON object in the body of a POST request. Errors do not quote the value, which may be a password.

@@ -1,6 +1,7 @@
 //! A record with its origin, and its line of JSON.
 
 use crate::decoder::Decoded;
+use crate::limited_buffer::LimitedBuffer;
 use crate::piece::Outcome;
 use base64::display::Base64Display;
 use base64::prelude::BASE64_STANDARD;
@@ -59,17 +60,12 @@ impl<'a> Found<'a> {
     /// Returns the record as one line of JSON. If that would have more than `max_bytes`, the line has only the position
     /// of the record and an `error`. A batch of 16 kB can expand to a line of 250 MB.
     pub fn to_line_within(&self, topic: &str, max_bytes: usize) -> String {
-        let mut line = LimitedBuffer {
-            bytes: Vec::new(),
-            max_bytes,
-        };
+        let mut line = LimitedBuffer::new(max_bytes);
         let written = self.write_line(topic, &mut line).ok();
-        written
-            .and_then(|()| String::from_utf8(line.bytes).ok())
-            .unwrap_or_else(|| {
-                let error = "The record is too large for the web UI. Read it with ottla search.";
-                format!(r#"{},"error":"{error}"}}"#, self.line_start(topic))
-            })
+        written.and_then(|()| line.into_text()).unwrap_or_else(|| {
+            let error = "The record is too large for the web UI. Read it with ottla search.";
+            format!(r#"{},"error":"{error}"}}"#, self.line_start(topic))
+        })
     }
 
     fn line_start(&self, topic: &str) -> String {
@@ -86,23 +82,4 @@ fn write_field(name: &str, bytes: Option<&[u8]>, output: &mut dyn Write) -> io::
     }
     let encoded = Base64Display::new(bytes.unwrap_or_default(), &BASE64_STANDARD);
     write!(output, r#""{name}_base64":"{encoded}""#)
-}
-
-/// A buffer that fails instead of growing beyond its limit.
-struct LimitedBuffer {
-    bytes: Vec<u8>,
-    max_bytes: usize,
-}
-
-impl Write for LimitedBuffer {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.bytes.len() + bytes.len() > self.max_bytes {
-            return Err(io::ErrorKind::QuotaExceeded.into());
-        }
-        self.bytes.write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
 }

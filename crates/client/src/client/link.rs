@@ -32,6 +32,7 @@ impl Link {
         };
         let connecting = Connection::open(address, security, &settings.client_id, settings.connect_timeout);
         let mut connection = watch(Step::Connect, address, settings, connecting).await?;
+        connection.max_response_bytes = settings.max_response_bytes;
         let greeting = async {
             if let Some(login) = &settings.login {
                 login

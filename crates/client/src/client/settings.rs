@@ -26,6 +26,8 @@ pub struct ClientSettings {
     pub request_timeout: Duration,
     /// Maximum time to open a connection (`socket.connection.setup.timeout.ms`).
     pub connect_timeout: Duration,
+    /// A larger response is an error. `None` allows any size.
+    pub max_response_bytes: Option<usize>,
 }
 
 impl ClientSettings {
@@ -52,6 +54,7 @@ impl ClientSettings {
             timeout: milliseconds("default.api.timeout.ms", 60_000)?,
             request_timeout: milliseconds("request.timeout.ms", 30_000)?,
             connect_timeout: milliseconds("socket.connection.setup.timeout.ms", 10_000)?,
+            max_response_bytes: None,
         })
     }
 }

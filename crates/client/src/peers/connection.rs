@@ -88,6 +88,8 @@ pub struct Connection {
     is_new: bool,
     /// When the connection should be replaced because its login is about to expire (KIP-368). `None` if it never does.
     until: Option<Instant>,
+    /// A larger response is an error. `None` allows any size that the protocol allows.
+    pub max_response_bytes: Option<usize>,
 }
 
 impl Connection {
@@ -128,6 +130,7 @@ impl Connection {
             client_id: client_id.into(),
             next_correlation: 0,
             is_new: true,
+            max_response_bytes: None,
             until: None,
         })
     }
@@ -226,6 +229,11 @@ impl Connection {
                 match u32::from_be_bytes(*size) {
                     claimed if claimed > MAX_RESPONSE_BYTES => {
                         return Err(invalid(format!("the response has an invalid size of {claimed} bytes")));
+                    }
+                    claimed if self.max_response_bytes.is_some_and(|max| claimed as usize > max) => {
+                        return Err(invalid(format!(
+                            "the response of {claimed} bytes is too large for this client"
+                        )));
                     }
                     claimed => break claimed as usize + 4,
                 }
