@@ -12,7 +12,6 @@ use crate::raft::replica::outbox::Durability;
 use crate::raft::replica::quorum_epoch::Resigning;
 use crate::raft::replica::roles::{Election, Role};
 use crate::raft::replica::rules::{Rule, is_switched_on};
-use crate::raft::replica::update_voter::PendingUpdate;
 use crate::raft::replica::voters::{key_of, stands_for};
 use crate::raft::replica::{Replica, Shutdown};
 use bytes::Bytes;
@@ -34,7 +33,7 @@ pub struct Leading {
     pub waiting: Vec<WaitingFetch>,
     pub change: Option<VoterChange>,
     /// The entries of voters whose new addresses are being tested.
-    pub updates: BTreeMap<NodeId, PendingUpdate>,
+    pub updates: BTreeMap<NodeId, Voter>,
     /// When the leader next checks its own address in the voter set. `None` if no more checks are needed.
     pub check_entry_at: Option<Uptime>,
 }
@@ -302,9 +301,6 @@ impl Replica {
         }
         if let Some(change) = leading.change {
             self.end_voter_change(&change, Err(ErrorCode::NotLeaderOrFollower.into()));
-        }
-        for update in leading.updates.into_values() {
-            self.end_update(update, ErrorCode::NotLeaderOrFollower);
         }
     }
 }

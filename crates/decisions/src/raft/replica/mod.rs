@@ -274,7 +274,7 @@ impl Replica {
             Request::DescribeQuorum(describe) => Ok(Some(self.describe(describe))),
             Request::AddRaftVoter(add) => Ok(self.add_voter(ticket, add)),
             Request::RemoveRaftVoter(remove) => Ok(self.remove_voter(ticket, remove)),
-            Request::UpdateRaftVoter(update) => Ok(self.update_voter(ticket, listener, update)),
+            Request::UpdateRaftVoter(update) => Ok(Some(self.update_voter(listener, update))),
             // The replica only sends this request. The node answers it, because it knows all APIs and features.
             Request::ApiVersions(_) => Err(ErrorCode::InvalidRequest),
         };

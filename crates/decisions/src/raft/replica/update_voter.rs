@@ -12,12 +12,11 @@ use crate::raft::entries::LATEST_KRAFT_VERSION;
 use crate::raft::epoch::{self, VoterSet};
 use crate::raft::replica::Replica;
 use crate::raft::replica::calls::{Call, Lane};
-use crate::raft::replica::interface::{Action, ChangeRefused, Now, Ticket};
+use crate::raft::replica::interface::{Action, ChangeRefused, Now};
 use crate::raft::replica::membership::{FEATURE, supports};
 use crate::raft::replica::messages::{Response, convert_endpoints, only_partition};
 use crate::raft::replica::roles::Role;
 use crate::raft::replica::voters::{Voters, address_on, key_of, on_listener};
-use compact_str::CompactString;
 use ottla_config::voters::Address;
 use ottla_messages::begin_quorum_epoch_response::BeginQuorumEpochResponse;
 use ottla_messages::update_raft_voter_request::UpdateRaftVoterRequest;
@@ -26,33 +25,29 @@ use ottla_messages::voters_record::{Endpoint, KRaftVersionFeature, Voter};
 use ottla_types::{ErrorCode, LeaderEpoch, NodeId, Uuid};
 use std::net::IpAddr;
 
-/// A new entry of a voter, while the leader tests its address. Other changes of the voter set do not wait for that.
-pub struct PendingUpdate {
-    voter: Voter,
-    /// The UpdateRaftVoter request and its listener. `None` for the leader's own entry.
-    request: Option<(Ticket, CompactString)>,
-}
-
 impl Replica {
-    /// Returns `None` if the response has to wait for the test of a new address. It never waits for the commit: the
-    /// voter repeats the request until it finds its entry in the log.
-    pub(super) fn update_voter(
-        &mut self,
-        ticket: Ticket,
-        listener: &str,
-        request: &UpdateRaftVoterRequest,
-    ) -> Option<Response> {
+    /// The response never waits, because Kafka's voters do not fetch meanwhile and would start an election. While a
+    /// new address is being tested, it is REQUEST_TIMED_OUT. The voter repeats the request until its entry is accepted.
+    pub(super) fn update_voter(&mut self, listener: &str, request: &UpdateRaftVoterRequest) -> Response {
         let voter = match self.check_update(request) {
             Ok(voter) => voter,
-            Err(refused) => return Some(self.update_response(listener, refused.code)),
+            Err(refused) => return self.update_response(listener, refused.code),
         };
-        let Some(address) = self.new_address(&voter) else {
-            self.store_entry(voter);
-            return Some(self.update_response(listener, ErrorCode::None));
+        if let Some(address) = self.new_address(&voter).filter(|_| !self.was_accepted(&voter)) {
+            self.test_address(address, voter);
+            return self.update_response(listener, ErrorCode::RequestTimedOut);
+        }
+        self.store_entry(voter);
+        self.update_response(listener, ErrorCode::None)
+    }
+
+    /// Returns true if this leader has accepted the entry before. A static quorum does not write it to the voter set.
+    fn was_accepted(&self, voter: &Voter) -> bool {
+        let Role::Leader(leading) = &self.role else {
+            return false;
         };
-        let request = Some((ticket, listener.into()));
-        self.test_address(address, PendingUpdate { voter, request });
-        None
+        let follower = leading.followers.get(&voter.voter_id);
+        follower.is_some_and(|follower| follower.reported.as_ref() == Some(voter))
     }
 
     fn update_response(&self, listener: &str, error: ErrorCode) -> Response {
@@ -122,15 +117,13 @@ impl Replica {
         address.filter(|address| self.voter_address(voter.voter_id).as_ref() != Some(address))
     }
 
-    /// Starts the test, which replaces an earlier one for the same voter.
-    fn test_address(&mut self, address: Address, update: PendingUpdate) {
-        let id = update.voter.voter_id;
-        if let Some(earlier) = self.take_update(id) {
-            self.end_update(earlier, ErrorCode::RequestTimedOut);
-        }
-        self.call(Lane::NewAddress(id), address, self.begin_request(&update.voter));
-        if let Role::Leader(leading) = &mut self.role {
-            leading.updates.insert(id, update);
+    /// Starts the test, unless it is running. It replaces the test of another entry of the same voter.
+    fn test_address(&mut self, address: Address, voter: Voter) {
+        let id = voter.voter_id;
+        let Role::Leader(leading) = &mut self.role else { return };
+        if leading.updates.insert(id, voter.clone()).as_ref() != Some(&voter) {
+            self.calls.reset(Lane::NewAddress(id));
+            self.call(Lane::NewAddress(id), address, self.begin_request(&voter));
         }
     }
 
@@ -138,35 +131,30 @@ impl Replica {
         if only_partition!(response).is_none_or(|answer| answer.error_code != 0) {
             return self.new_address_failed(call, id);
         }
-        let Some(update) = self.take_update(id) else { return };
         // Another change may have begun during the test.
-        let checked = self.check_entry_may_change(&update.voter);
-        let stored = checked.map(|()| self.store_entry(update.voter.clone()));
-        self.end_update(update, stored.err().map_or(ErrorCode::None, |refused| refused.code));
+        if let Some(voter) = self.take_update(id)
+            && self.check_entry_may_change(&voter).is_ok()
+        {
+            self.store_entry(voter);
+        }
     }
 
     pub(super) fn new_address_failed(&mut self, call: &Call, id: NodeId) {
-        let Some(update) = self.take_update(id) else { return };
+        if self.take_update(id).is_none() {
+            return;
+        }
         let Address { host, port } = &call.to;
         self.outbox.warn(format!(
             "Controller {id} advertises {host}:{port}, but does not answer there. The voter set keeps its previous \
              address. Check advertised.listeners of that controller."
         ));
-        self.end_update(update, ErrorCode::RequestTimedOut);
     }
 
-    fn take_update(&mut self, id: NodeId) -> Option<PendingUpdate> {
+    fn take_update(&mut self, id: NodeId) -> Option<Voter> {
         self.calls.reset(Lane::NewAddress(id));
         match &mut self.role {
             Role::Leader(leading) => leading.updates.remove(&id),
             _ => None,
-        }
-    }
-
-    pub(super) fn end_update(&mut self, update: PendingUpdate, error: ErrorCode) {
-        if let Some((ticket, listener)) = update.request {
-            let response = self.update_response(&listener, error);
-            self.outbox.push_ordered(Action::Reply(ticket, response));
         }
     }
 
@@ -205,7 +193,7 @@ impl Replica {
             leading.check_entry_at = address.is_some().then_some(again_at);
         }
         if let Some(address) = address {
-            self.test_address(address, PendingUpdate { voter, request: None });
+            self.test_address(address, voter);
             self.timer.is_due(again_at);
         }
     }

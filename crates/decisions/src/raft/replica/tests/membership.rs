@@ -264,22 +264,21 @@ fn a_new_address_is_written_only_if_the_voter_answers_there() {
     };
     other_node.topics[0].partitions[0].error_code = ErrorCode::InvalidVoterKey.code();
     for (result, expected) in [
-        (Some(Ok(begun(1, 0))), (ErrorCode::None, 9094)),
-        (
-            Some(Ok(Response::BeginQuorumEpoch(other_node))),
-            (ErrorCode::RequestTimedOut, 9093),
-        ),
-        (Some(Err(CallError::Refused)), (ErrorCode::RequestTimedOut, 9093)),
-        (None, (ErrorCode::RequestTimedOut, 9093)),
+        (Some(Ok(begun(1, 0))), 9094),
+        (Some(Ok(Response::BeginQuorumEpoch(other_node))), 9093),
+        (Some(Err(CallError::Refused)), 9093),
+        (None, 9093),
     ] {
         let mut node = leader();
-        assert_eq!(node.ask(update(key(1), 9094, 1)), None);
+        let ask = |node: &mut Node| error(node.ask(update(key(1), 9094, 1)));
+        assert_eq!(ask(&mut node), ErrorCode::RequestTimedOut, "the response must not wait");
         let (call, _) = node.take_sent(1).unwrap();
+        ask(&mut node);
         match result {
             Some(result) => node.step(Event::Response(call, result)),
             None => node.sleep(REQUEST_TIMEOUT),
         }
-        assert_eq!((error(node.reply(node.ticket)), port_of(&node, 1)), expected);
+        assert_eq!(port_of(&node, 1), expected);
     }
 }
 
@@ -287,11 +286,9 @@ fn a_new_address_is_written_only_if_the_voter_answers_there() {
 fn the_test_of_an_address_neither_blocks_nor_overlaps_another_change() {
     let mut node = leader();
     node.ask(update(key(1), 9094, 1));
-    let ticket = node.ticket;
     let (call, _) = node.take_sent(1).unwrap();
     node.ask(remove_voter(key(2)));
     node.step(Event::Response(call, Ok(begun(1, 0))));
-    assert_eq!(error(node.reply(ticket)), ErrorCode::RequestTimedOut);
     assert_eq!(*node.replica.voters(), voters(&[0, 1]));
 }
 
