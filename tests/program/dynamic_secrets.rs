@@ -155,6 +155,7 @@ fn a_resolved_value_takes_effect_but_appears_in_no_response_or_log_line() {
         ("log.retention.ms", &secret),
         ("log.cleanup.policy", &secret),
         ("listeners", &secret),
+        ("max.connections.per.ip.overrides", &format!("{secret}.invalid:5")),
         ("num.io.threads", &reference(&folder, "bytes")),
         (JAAS, &jaas_with_carol(&reference(&folder, "broken"))),
     ] {

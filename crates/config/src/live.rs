@@ -22,13 +22,14 @@ use std::sync::Arc;
 /// Normally a static key. It can be changed at run time only with `BrokerConfig::has_dynamic_advertised_listeners`.
 const ADVERTISED: &str = "advertised.listeners";
 
-/// Keys whose dynamic values cannot refer to a config provider. The controller reads some of them from the metadata log,
-/// and the others are visible to clients.
-const WITHOUT_REFERENCES: [&str; 6] = [
+/// Keys whose dynamic values cannot refer to a config provider. The controller reads some of them from the metadata
+/// log. The others would reveal the value: to clients, or to a DNS server as part of a host name.
+const WITHOUT_REFERENCES: [&str; 7] = [
     ADVERTISED,
     "cordoned.log.dirs",
     "listener.security.protocol.map",
     "listeners",
+    "max.connections.per.ip.overrides",
     "min.insync.replicas",
     "unclean.leader.election.enable",
 ];
