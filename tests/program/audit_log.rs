@@ -113,6 +113,21 @@ fn certificates_are_recorded_as_authentications() {
 }
 
 #[test]
+fn each_rejected_oauth_token_is_recorded_once_even_if_the_client_does_not_confirm_it() {
+    let folder = TestFolder::make();
+    let broker = audited(users::broker(&folder.join("data")), &folder)
+        .set("sasl.enabled.mechanisms", "PLAIN,OAUTHBEARER")
+        .set("ottla.sasl.oauthbearer.unsecured.enable", "true")
+        .start();
+    let mut client = users::name_mechanism(broker.address(), "OAUTHBEARER");
+    let forged = "n,,\x01auth=Bearer forged\x01\x01";
+    for (message, entries) in [(forged, 1), (forged, 2), ("\x01", 2)] {
+        client.authenticate(message);
+        assert_eq!(count(&folder, json!({"event": "authentication_failed"})), entries);
+    }
+}
+
+#[test]
 fn a_renamed_file_is_replaced_by_a_new_one() {
     let folder = TestFolder::make();
     let broker = audited(Start::on(&folder.join("data")), &folder).start();

@@ -70,6 +70,8 @@ fn authentications_denials_and_changes_are_logged_with_their_user() {
         admin.register("s", &schema("a"));
     }
     admin.call("PUT /config/s", &json!({"compatibility": "NONE"}));
+    let alice = anonymous.with_login("alice:alice-secret");
+    assert_eq!(alice.code("GET /schemas/ids/1", &Value::Null), 40301);
     for (login, code) in [
         ("bob:bob-secret", 40301),
         ("bob:wrong", 401),
@@ -84,6 +86,7 @@ fn authentications_denials_and_changes_are_logged_with_their_user() {
         json!({"action": "Schema registered", "subject": "s", "version": 1, "principal": "User:admin"}),
         json!({"action": "Schema config set", "subject": "s", "to": r#"{"compatibilityLevel":"NONE"}"#}),
         json!({"action": "Subject soft-deleted", "subject": "s", "unconfirmed": null}),
+        json!({"event": "access_denied", "principal": "User:alice", "resource": "s"}),
         json!({"event": "access_denied", "principal": "User:bob", "api": "SchemaRegistry"}),
         json!({"event": "authentication_succeeded", "principal": "User:bob", "listener": "SCHEMA_REGISTRY"}),
         json!({"event": "authentication_failed", "user": "bob", "listener": "SCHEMA_REGISTRY"}),

@@ -17,6 +17,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use tracing::error;
 
 /// Longer values are cut off. A request can name 100,000 topics, and each entry repeats its client id of up to 32 KiB.
@@ -69,16 +70,20 @@ pub(crate) use audit;
 
 /// The audit log of one node. The default is off.
 #[derive(Clone, Default)]
-pub struct AuditLog(Option<Arc<Mutex<AuditFile>>>);
+pub struct AuditLog(Option<Arc<Shared>>);
+
+struct Shared {
+    file: Mutex<AuditFile>,
+    /// Entries that could not be written since the node started. Metrics read it while a write may hang.
+    lost_entries: AtomicU64,
+}
 
 struct AuditFile {
     node_id: NodeId,
     path: PathBuf,
     file: File,
-    /// Entries that could not be written since the node started.
-    lost_entries: u64,
-    /// How many of them the file has reported.
-    reported_losses: u64,
+    /// Entries that could not be written since the last one that was.
+    unreported_losses: u64,
 }
 
 impl AuditLog {
@@ -92,13 +97,14 @@ impl AuditLog {
             return Ok(AuditLog::default());
         };
         let file = open_for_appending(Path::new(path));
-        Ok(AuditLog(Some(Arc::new(Mutex::new(AuditFile {
+        let file = Mutex::new(AuditFile {
             node_id: config.node_id,
             path: path.into(),
             file: file.map_err(|error| format!("ottla.audit.log.file: cannot open {path}: {error}"))?,
-            lost_entries: 0,
-            reported_losses: 0,
-        })))))
+            unreported_losses: 0,
+        });
+        let lost_entries = AtomicU64::new(0);
+        Ok(AuditLog(Some(Arc::new(Shared { file, lost_entries }))))
     }
 
     pub fn is_enabled(&self) -> bool {
@@ -107,13 +113,16 @@ impl AuditLog {
 
     /// Returns how many entries could not be written, or `None` if the audit log is off.
     pub fn lost_entries(&self) -> Option<u64> {
-        self.0.as_ref().map(|file| file.lock().lost_entries)
+        self.0
+            .as_ref()
+            .map(|shared| shared.lost_entries.load(Ordering::Relaxed))
     }
 
     /// Appends an entry. If that fails, the node keeps serving clients, and reports the loss.
     pub fn record(&self, event: AuditEvent, fields: &[AuditField]) {
-        let Some(file) = &self.0 else { return };
-        if let Err(error) = system::may_block(|| file.lock().append(event, fields)) {
+        let Some(shared) = &self.0 else { return };
+        if let Err(error) = system::may_block(|| shared.file.lock().append(event, fields)) {
+            shared.lost_entries.fetch_add(1, Ordering::Relaxed);
             error!("An entry of the audit log is lost, because its file cannot be written: {error}");
         }
     }
@@ -123,19 +132,16 @@ impl AuditFile {
     fn append(&mut self, event: AuditEvent, fields: &[AuditField]) -> io::Result<()> {
         self.follow_rotation();
         let mut text = String::new();
-        if self.lost_entries > self.reported_losses {
+        if self.unreported_losses > 0 {
             // A failed write may have left a part of a line.
             text.push('\n');
-            text += &self.line(
-                "entries_lost",
-                &[("count", json!(self.lost_entries - self.reported_losses))],
-            );
+            text += &self.line("entries_lost", &[("count", json!(self.unreported_losses))]);
         }
         text += &self.line(event.name(), fields);
         let written = self.file.write_all(text.as_bytes());
         match written {
-            Ok(()) => self.reported_losses = self.lost_entries,
-            Err(_) => self.lost_entries += 1,
+            Ok(()) => self.unreported_losses = 0,
+            Err(_) => self.unreported_losses += 1,
         }
         written
     }

@@ -15,7 +15,7 @@ use crate::session::users::{UserDirectory, UserSources, mechanisms};
 use bytes::{Bytes, BytesMut};
 use compact_str::CompactString;
 use ottla_config::value::Value;
-use ottla_decisions::auth::sasl::{Denied, Mechanism, Proven, Server, Step};
+use ottla_decisions::auth::sasl::{Denied, Mechanism, Proven, Server, Step, bearer};
 use ottla_messages::api_versions_request::ApiVersionsRequest;
 use ottla_messages::api_versions_response::ApiVersionsResponse;
 use ottla_messages::sasl_authenticate_request::SaslAuthenticateRequest;
@@ -138,6 +138,8 @@ impl<'a> Authentication<'a> {
         let step = self.step(frame, dispatch).await;
         match &step {
             LoginStep::Answer(_) => {}
+            // The entry was written when the token was rejected.
+            LoginStep::Refused(_, reason) if reason == bearer::INVALID_TOKEN => {}
             LoginStep::Enters(_, session) => self.audit(Ok(&session.peer.principal)),
             LoginStep::Refused(_, reason) | LoginStep::Leaves(reason) => self.audit(Err(reason)),
         }
@@ -305,7 +307,13 @@ impl<'a> Authentication<'a> {
             self.claimed = user;
         }
         match step {
-            Ok(Step::Ask(token)) => Ok(TokenOutcome::Ask(token)),
+            Ok(Step::Ask(token)) => {
+                // A client may disconnect or try another token instead of confirming the rejection.
+                if mechanism == Mechanism::Bearer {
+                    self.audit(Err("the token is invalid"));
+                }
+                Ok(TokenOutcome::Ask(token))
+            }
             Ok(Step::Done(token, proven)) => {
                 let (session, lifetime) = self.session(mechanism, &proven)?;
                 Ok(TokenOutcome::Enters(token, session, lifetime))

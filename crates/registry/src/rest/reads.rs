@@ -68,18 +68,24 @@ pub fn find<'a>(call: &Call<'a>, id: SchemaId) -> Result<&'a Version> {
         ),
         SchemaId::Guid(guid) => (Guid(guid).to_string(), &mut call.state.with_guid(Guid(guid))),
     };
+    let mut hidden = None;
     let mut best = Err(Code::NoSuchSchema.because(format!("Schema {name} not found")));
     for version in all {
         call.budget.spend(1)?;
         if !call.may_see(version) {
             let denied =
                 || format!("The user is denied schema {name}, which needs DESCRIBE on the topic of its subject");
+            hidden = Some(version);
             best = best.map_err(|_| Code::Denied.because(denied()));
         } else if version.is_deleted && *version.subject != *subject {
             best = best.or(Ok(version));
         } else {
             return Ok(version);
         }
+    }
+    if let (Err(_), Some(hidden)) = (&best, hidden) {
+        // This logs the denial. Its own error would reveal the subject.
+        let _ = call.authorize(Operation::Describe, Some(&hidden.subject));
     }
     best
 }

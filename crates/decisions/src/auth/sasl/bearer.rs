@@ -12,6 +12,9 @@ const SEPARATOR: char = '\u{1}';
 /// The client's answer to an error message of the server.
 const SEEN: &[u8] = b"\x01";
 
+/// The server's error message. It is the only challenge that this mechanism sends.
+pub const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
+
 /// The server's side of an OAUTHBEARER login.
 #[derive(Default)]
 pub struct Server {
@@ -26,9 +29,8 @@ impl Server {
         }
         let shown = ClientFirstMessage::read(message).map_err(Denied::Hidden)?;
         let Some(proven) = users.has_token(shown.token) else {
-            let refused = "{\"status\":\"invalid_token\"}";
-            self.refused = Some(refused);
-            return Ok(Step::Ask(refused.into()));
+            self.refused = Some(INVALID_TOKEN);
+            return Ok(Step::Ask(INVALID_TOKEN.into()));
         };
         if !shown.wanted.is_empty() && shown.wanted != proven.user {
             return Err(Denied::Told(format!(
