@@ -154,7 +154,8 @@ impl Service {
         let (request, memo_budget) = (request.clone(), self.memo_budget.clone());
         let attempt = move |budget: &_| {
             let decided = decide(budget);
-            request.memo.keep_within(&memo_budget);
+            let reserve = |bytes| memo_budget.clone().try_acquire_many_owned(bytes as u32).ok();
+            request.memo.keep_if_reserved(reserve);
             decided
         };
         self.workers.run(Arc::new(attempt)).await

@@ -12,7 +12,6 @@ use ottla_schemas::{Direction, Format, Origin, Schema};
 use ottla_system::locks::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// How much of a subject's latest versions is parsed to find the same schema in other words. Older versions are found
 /// only by their exact text.
@@ -24,19 +23,19 @@ const MAX_SEARCHED_BYTES: usize = 2 << 20;
 pub struct Memo {
     candidates: Mutex<[Option<Arc<Candidate>>; 2]>,
     /// This memo's part of the budget that all waiting requests share.
-    reservation: Mutex<Option<OwnedSemaphorePermit>>,
+    reservation: Mutex<Option<Box<dyn Send>>>,
 }
 
 impl Memo {
-    /// Forgets the candidates unless the budget has a permit for each byte of their texts. Call this before a request
+    /// Forgets the candidates unless `reserve` returns a reservation for the size of their texts. Call this before a request
     /// waits: thousands may wait at once, and a parsed schema can take tens of megabytes.
-    pub fn keep_within(&self, budget: &Arc<Semaphore>) {
+    pub fn keep_if_reserved<R: Send + 'static>(&self, reserve: impl FnOnce(usize) -> Option<R>) {
         self.reservation.lock().take();
         let candidates = self.candidates.lock().clone();
         let bytes: usize = candidates.iter().flatten().map(|it| it.schema.text_bytes()).sum();
-        match budget.clone().try_acquire_many_owned(bytes as u32) {
-            Ok(reservation) => *self.reservation.lock() = Some(reservation),
-            Err(_) => *self.candidates.lock() = Default::default(),
+        match reserve(bytes) {
+            Some(reservation) => *self.reservation.lock() = Some(Box::new(reservation)),
+            None => *self.candidates.lock() = Default::default(),
         }
     }
 }
