@@ -7,8 +7,8 @@
 //! A dynamic value may refer to a config provider, as in `${file:/etc/secrets.properties:password}`. Two rules apply:
 //!
 //! - A reference that cannot be resolved is never used as the value, because its text would become the password.
-//! - A resolved value never appears in an error or a warning. Otherwise, anyone who may change a config could read every
-//!   secret of the node (CVE-2026-112375).
+//! - A resolved value never appears in an error or a warning. Otherwise, anyone who may change a config could read
+//!   every secret of the node (CVE-2026-112375).
 
 use crate::error::ConfigError;
 use crate::key::Origin;
@@ -105,8 +105,8 @@ impl LiveConfig {
         &self.current
     }
 
-    /// Applies the dynamic configs for all brokers and for this one, and resolves their references again. Invalid values
-    /// are ignored: they were checked when they were written, but perhaps against another configuration file.
+    /// Applies the dynamic configs for all brokers and for this one, and resolves their references again. Invalid
+    /// values are ignored: they were checked when they were written, but perhaps against another configuration file.
     pub fn with(&self, for_all: &Properties, for_this: &Properties) -> Update {
         let mut warnings = Vec::new();
         let mut config = self.clone();

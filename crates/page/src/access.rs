@@ -30,8 +30,8 @@ use tracing::warn;
 
 /// Time limit for connecting and for each step of a login. The listener may delay a login by a second.
 const CONNECTING: Duration = Duration::from_secs(3);
-/// A failed login takes a multiple of this time. SCRAM is used only for users who exist, and is some milliseconds slower
-/// than PLAIN, so the exact time would reveal them.
+/// A failed login takes a multiple of this time. SCRAM is used only for users who exist, and is some milliseconds
+/// slower than PLAIN, so the exact time would reveal them.
 const FAILED_LOGIN_STEP: Duration = Duration::from_millis(250);
 
 /// The kind of authentication that a listener requires.

@@ -30,8 +30,8 @@ impl<'a> Found<'a> {
         }
     }
 
-    /// Writes the whole record as one line of JSON, without the line break. Decoded JSON is put in as it is, so that its
-    /// numbers stay exact.
+    /// Writes the whole record as one line of JSON, without the line break. Decoded JSON is put in as it is, so that
+    /// its numbers stay exact.
     pub fn write_line(&self, topic: &str, output: &mut dyn Write) -> io::Result<()> {
         let record = &self.record;
         write!(output, "{},", self.line_start(topic))?;

@@ -15,8 +15,8 @@ use std::sync::Arc;
 const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
 const ALLOWED_FILES: &str = "org.apache.kafka.sasl.oauthbearer.allowed.files";
 
-/// Keys that make the node call a URL or send the content of a file, each with the system property that lists the allowed
-/// values.
+/// Keys that make the node call a URL or send the content of a file, each with the system property that lists the
+/// allowed values.
 const ALLOW_LISTS: [(&str, &str); 5] = [
     ("sasl.oauthbearer.jwks.endpoint.url", ALLOWED_URLS),
     ("sasl.oauthbearer.token.endpoint.url", ALLOWED_URLS),

@@ -303,8 +303,9 @@ fn find_topic<'a>(image: &'a Image, topic: &TopicProduceData) -> Option<&'a Arc<
 
 /// Returns true if the topic holds state of the cluster, and this client may not write to it.
 ///
-/// A forged record in `__remote_log_metadata` can delete the records of any tiered topic. With ACLs, writing there needs
-/// ClusterAction. Without them, the client id at least prevents accidents, as it does for Kafka's internal topics.
+/// A forged record in `__remote_log_metadata` can delete the records of any tiered topic. With ACLs, writing there
+/// needs ClusterAction. Without them, the client id at least prevents accidents, as it does for Kafka's internal
+/// topics.
 fn is_kept_from(cx: &Context, topic: &str) -> bool {
     let is_admin = || cx.client_id.as_deref() == Some(ADMIN_CLIENT);
     if topic == REMOTE_LOG_METADATA && cx.access.is_none() {

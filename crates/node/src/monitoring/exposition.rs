@@ -1,7 +1,7 @@
 //! Prometheus's text format: families of samples, each with its type and a description.
 //!
-//! Clients choose the names of groups and topics, and these names are repeated in many series. So each family has a size
-//! limit, and so has the whole response.
+//! Clients choose the names of groups and topics, and these names are repeated in many series. So each family has a
+//! size limit, and so has the whole response.
 
 use ottla_system::memory_budget;
 use std::fmt::{Display, Write};

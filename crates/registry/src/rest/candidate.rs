@@ -27,8 +27,8 @@ pub struct Memo {
 }
 
 impl Memo {
-    /// Forgets the candidates unless `reserve` returns a reservation for the size of their texts. Call this before a request
-    /// waits: thousands may wait at once, and a parsed schema can take tens of megabytes.
+    /// Forgets the candidates unless `reserve` returns a reservation for the size of their texts. Call this before a
+    /// request waits: thousands may wait at once, and a parsed schema can take tens of megabytes.
     pub fn keep_if_reserved<R: Send + 'static>(&self, reserve: impl FnOnce(usize) -> Option<R>) {
         self.reservation.lock().take();
         let candidates = self.candidates.lock().clone();

@@ -11,8 +11,8 @@ use ottla_messages::offset_fetch_response::{
 use ottla_types::{ErrorCode, PartitionId, Uuid};
 
 impl Groups {
-    /// Returns each pair of a group id and a topic name, with the offsets that the group has committed in the partitions
-    /// of that topic. Offsets of open transactions are left out.
+    /// Returns each pair of a group id and a topic name, with the offsets that the group has committed in the
+    /// partitions of that topic. Offsets of open transactions are left out.
     pub fn committed_offsets<'a>(
         &'a self,
         image: &'a Image,
