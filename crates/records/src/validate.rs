@@ -256,7 +256,7 @@ struct Check<'a> {
 /// What a single record must satisfy.
 enum RecordRule {
     /// The offset deltas are 0, 1, 2 and so on. Consumers would skip other records after a larger one.
-    OffsetDeltaIsIndex,
+    OffsetDeltaIsIndex(i32),
     HasKey,
     TimestampInRange,
     HasCreateTime,
@@ -466,7 +466,7 @@ impl Check<'_> {
             walk.max_timestamp = walk.max_timestamp.max(timestamp);
             if let Some(rule) = self.broken_rule(&record, index, timestamp) {
                 let sizes = (record.key_size, record.value_size);
-                let (code, message) = self.record_error(rule, index, record.offset_delta, timestamp, sizes, kind);
+                let (code, message) = self.record_error(rule, record.offset_delta, timestamp, sizes, kind);
                 errors.push(code, index, message);
                 if errors.is_full() {
                     break;
@@ -480,7 +480,7 @@ impl Check<'_> {
     fn broken_rule(&self, record: &Skimmed, index: i32, timestamp: Timestamp) -> Option<RecordRule> {
         let rules = self.rules;
         if record.offset_delta != index {
-            Some(RecordRule::OffsetDeltaIsIndex)
+            Some(RecordRule::OffsetDeltaIsIndex(index))
         } else if rules.compacted && record.key_size < 0 {
             Some(RecordRule::HasKey)
         } else if self.origin == Origin::Client && !rules.log_append_time && timestamp != NO_TIMESTAMP {
@@ -499,7 +499,6 @@ impl Check<'_> {
     fn record_error(
         &self,
         rule: RecordRule,
-        index: i32,
         offset_delta: i32,
         timestamp: Timestamp,
         (key, value): (i32, i32),
@@ -507,7 +506,7 @@ impl Check<'_> {
     ) -> (ErrorCode, String) {
         let offset = (self.batch.header.base_offset).wrapping_add(i64::from(offset_delta));
         match rule {
-            RecordRule::OffsetDeltaIsIndex => {
+            RecordRule::OffsetDeltaIsIndex(index) => {
                 let message = format!(
                     "Record {index} has offset delta {offset_delta} but expected {index} in topic partition {}",
                     self.partition

@@ -6,10 +6,10 @@ use crate::logging::STATE;
 use crate::logging::audit::AuditLog;
 use ottla_decisions::auth::resource::{Operation, PatternType, Permission, ResourceType};
 use ottla_decisions::controller::events::{Actor, BrokerEvent, Event, PartitionEvent, Reason, Transition};
-use ottla_decisions::metadata::{Acl, QuotaEntity, ResourceKind};
+use ottla_decisions::metadata::{Acl, ConfigResource, QuotaEntity, ResourceKind};
 use ottla_system::locks::Mutex;
 use ottla_text::calendar;
-use ottla_types::{NodeId, Offset};
+use ottla_types::{NodeId, Offset, Timestamp};
 use std::collections::VecDeque;
 use tracing::{info, warn};
 
@@ -97,20 +97,7 @@ fn log(event: Event, author: &Author) {
             key,
             from,
             to,
-        } => {
-            let name = |kind| (resource.kind == kind).then_some(resource.name.as_str());
-            admin!(
-                author,
-                if to.is_some() { "Config set" } else { "Config deleted" },
-                topic = name(ResourceKind::Topic),
-                broker = name(ResourceKind::Broker).map(|id| if id.is_empty() { "all" } else { id }),
-                group = name(ResourceKind::Group),
-                subscription = name(ResourceKind::ClientMetrics),
-                key = key.as_str(),
-                from = from.as_deref(),
-                to = to.as_deref()
-            );
-        }
+        } => log_config(&resource, &key, from.as_deref(), to.as_deref(), author),
         Event::AclCreated(acl) => log_acl("ACL created", &acl, author),
         Event::AclDeleted(acl) => log_acl("ACL deleted", &acl, author),
         Event::Quota { entity, key, from, to } => {
@@ -129,25 +116,42 @@ fn log(event: Event, author: &Author) {
             };
             admin!(author, message, user = user.as_str(), mechanism);
         }
-        Event::Token { owner, id, expires } => {
-            let message = if expires.is_some() {
-                "Delegation token set"
-            } else {
-                "Delegation token removed"
-            };
-            admin!(
-                author,
-                message,
-                owner = owner.as_str(),
-                token_id = id.as_str(),
-                expires = expires.map(calendar::rfc_3339)
-            );
-        }
+        Event::Token { owner, id, expires } => log_token(&owner, &id, expires, author),
         Event::Feature { name, from, to } => admin!(author, "Feature level changed", feature = name.as_str(), from, to),
         Event::ControllerUnregistered(controller) => admin!(author, "Controller unregistered", controller),
         Event::Broker(broker, event) => log_broker(broker, event, author),
         Event::Partitions(event, reason, transitions) => log_partitions(event, reason, &transitions, author),
     }
+}
+
+fn log_config(resource: &ConfigResource, key: &str, from: Option<&str>, to: Option<&str>, author: &Author) {
+    let name = |kind| (resource.kind == kind).then_some(resource.name.as_str());
+    admin!(
+        author,
+        if to.is_some() { "Config set" } else { "Config deleted" },
+        topic = name(ResourceKind::Topic),
+        broker = name(ResourceKind::Broker).map(|id| if id.is_empty() { "all" } else { id }),
+        group = name(ResourceKind::Group),
+        subscription = name(ResourceKind::ClientMetrics),
+        key,
+        from,
+        to
+    );
+}
+
+fn log_token(owner: &str, token_id: &str, expires: Option<Timestamp>, author: &Author) {
+    let message = if expires.is_some() {
+        "Delegation token set"
+    } else {
+        "Delegation token removed"
+    };
+    admin!(
+        author,
+        message,
+        owner,
+        token_id,
+        expires = expires.map(calendar::rfc_3339)
+    );
 }
 
 fn log_partitions(event: PartitionEvent, reason: Reason, transitions: &[Transition<Vec<NodeId>>], author: &Author) {
