@@ -284,13 +284,13 @@ fn offsets_with_the_longest_group_id_and_metadata_are_all_committed_or_refused()
 /// Each invalid record has a message of its own, and a small compressed batch can have thousands.
 #[test]
 fn a_response_to_many_invalid_batches_stays_small() {
-    const BATCHES: usize = 100;
+    const BATCHES: usize = 4_000;
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
     let mut client = broker.client();
     assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
     let mut batch = BatchBuilder::new(BatchSpec::default());
-    (0..1_000).for_each(|_| batch.push(i64::MAX, None, None, &[]));
+    (0..10).for_each(|_| batch.push(i64::MAX, None, None, &[]));
     let mut request = produce_request(1, "t", 0, batch.finish(Compression::of(Codec::Gzip)));
     let partitions = &mut request.topic_data[0].partition_data;
     *partitions = vec![partitions[0].clone(); BATCHES];
@@ -299,7 +299,8 @@ fn a_response_to_many_invalid_batches_stays_small() {
         .partition_responses
         .iter()
         .map(|batch| batch.record_errors.len());
-    assert_eq!((named.clone().min(), named.sum::<usize>()), (Some(1), 10_090));
+    // A batch names three invalid records. Once the response has 10,000, each further batch names only one.
+    assert_eq!((named.clone().min(), named.sum::<usize>()), (Some(1), 10_666));
     broker.stop();
 }
 
