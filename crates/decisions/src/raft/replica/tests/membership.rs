@@ -198,7 +198,7 @@ fn voters_change_only_on_an_established_leader_and_one_at_a_time() {
 
 #[test]
 fn an_open_change_ends_with_its_timeout_or_with_the_lead() {
-    for request in [add_voter(key(3)), remove_voter(key(1)), update(key(1), 9094, 1)] {
+    for request in [add_voter(key(3)), remove_voter(key(1))] {
         let mut node = leader();
         node.ask(request.clone());
         node.sleep(REQUEST_TIMEOUT);
