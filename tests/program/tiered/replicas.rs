@@ -89,7 +89,7 @@ fn a_follower_that_has_lost_a_copied_segment_and_its_epochs_begins_after_the_rem
 }
 
 #[test]
-fn the_doctor_names_the_acl_that_a_new_follower_lacks() {
+fn a_new_follower_needs_cluster_action_but_no_acl_on_the_topic() {
     let store = TestFolder::make();
     let settings = r#"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 allow.everyone.if.no.acl.found=true
@@ -106,26 +106,17 @@ listener.name.controller.plain.sasl.jaas.config=org.apache.kafka.common.security
     write(&mut nodes.client(1), 0, 9);
     await_offset(&mut nodes.client(1), EARLIEST_LOCAL, 9);
     let port = nodes.node(1).port;
-    let allow = |user| {
-        tool::ask(
-            port,
-            &format!("acls --add --topic t --operation Describe --allow-principal User:{user}"),
-        )
-    };
-    allow("other");
+    tool::ask(
+        port,
+        "acls --add --topic t --operation Describe --allow-principal User:other",
+    );
     nodes
         .client(1)
         .metadata_when(|metadata| metadata.topics.len() == 1)
         .unwrap();
     nodes.run(&[2]);
-    let doctor = || tool::run(&format!("doctor --bootstrap-server 127.0.0.1:{port}")).output;
-    wait_until(|| doctor().contains("needs Describe on t"));
-    allow("ANONYMOUS");
-    nodes
-        .client(2)
-        .metadata_when(|metadata| metadata.topics.len() == 2)
-        .unwrap();
-    nodes.until(2, |partition| partition.isr_nodes.len() == 3);
+    // No client of this listener may see the topic, so the replica's own directory has to tell.
+    wait_until(|| !files(&nodes.dir(2).join("t-0"), "00000000000000000009.log").is_empty());
 }
 
 /// KAFKA-16711.

@@ -32,6 +32,7 @@ impl RemoteLogManager {
         }
         let leader = Leader::of(&self.services.metadata.image(), key)?;
         let boundary = self.find_boundary(&partition, leader).await;
+        // Leaders of Kafka 4.3 and 4.4 require Describe for ListOffsets, even from a replica.
         if let Err(JobError::Broker(ErrorCode::TopicAuthorizationFailed)) = boundary {
             let problem = format!(
                 "to begin a replica, the brokers' user needs Describe on {}",
