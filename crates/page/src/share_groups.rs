@@ -15,8 +15,6 @@ use std::collections::BTreeMap;
 
 /// The key type of FindCoordinator for share partitions.
 const SHARE_KEY: i8 = 2;
-/// A read with this leader epoch fences no leader.
-const NO_EPOCH: i32 = -1;
 
 /// The share partitions of one group.
 pub type SharePartitions = BTreeMap<TopicPartition, Progress>;
@@ -24,6 +22,8 @@ pub type SharePartitions = BTreeMap<TopicPartition, Progress>;
 /// How far a share group has come in a partition.
 pub struct Progress {
     topic_id: Uuid,
+    /// The leader epoch in the stored state. A read with this epoch fences no leader.
+    leader_epoch: i32,
     pub start: Option<Offset>,
     /// The number of records from the start offset on that are not done with.
     pub lag: Option<i64>,
@@ -51,6 +51,7 @@ pub async fn partitions(
             for found in &topic.partitions {
                 let progress = Progress {
                     topic_id: topic.topic_id,
+                    leader_epoch: found.leader_epoch,
                     start: Some(found.start_offset).filter(|start| *start >= 0),
                     lag: Some(found.lag).filter(|lag| *lag >= 0),
                     redeliveries: None,
@@ -110,14 +111,20 @@ async fn by_coordinator(
     };
     let last = FindCoordinatorRequest::LAST_VERSION;
     let answer = cluster.ask(broker, last, &request).await;
+    let leader_epochs: BTreeMap<_, _> = partitions
+        .iter()
+        .map(|(partition, progress)| ((progress.topic_id, partition.index), progress.leader_epoch))
+        .collect();
     let mut requests = BTreeMap::<NodeId, Vec<ReadStateData>>::new();
     for found in answer.into_iter().flat_map(|answer| answer.coordinators) {
-        if let Some(key) = ShareKey::parse(&found.key).filter(|_| found.error_code == 0) {
+        if let Some(key) = ShareKey::parse(&found.key).filter(|_| found.error_code == 0)
+            && let Some(&leader_epoch) = leader_epochs.get(&(key.topic_id, key.partition))
+        {
             requests.entry(found.node_id).or_default().push(ReadStateData {
                 topic_id: key.topic_id,
                 partitions: vec![PartitionData {
                     partition: key.partition,
-                    leader_epoch: NO_EPOCH,
+                    leader_epoch,
                 }],
             });
         }
