@@ -187,7 +187,7 @@ impl Drop for ShareConnection {
 }
 
 impl SharePartitionManager {
-    /// The value that a connection keeps from its first request for a session on.
+    /// Creates the state that a connection holds once it has sent its first share session request.
     pub fn new_connection(self: &Arc<Self>) -> ShareConnection {
         let mut sessions = self.sessions.lock();
         sessions.connections += 1;

@@ -158,8 +158,8 @@ impl Replica {
         }
     }
 
-    /// Returns the entry that a leader may write for itself without a test. It has the address from the voter set,
-    /// unless there is no other voter that depends on it.
+    /// Returns the entry that a leader may write for itself without first checking that its address is reachable.
+    /// The entry keeps the address from the voter set, unless this node is the only voter.
     pub(super) fn own_entry_with_tested_address(&self) -> Voter {
         let mut entry = self.own_entry();
         let listener = &self.settings.listener;
