@@ -5,7 +5,7 @@
 
 use crate::replication::replica_manager::ReplicaManager;
 use ottla_config::BrokerConfig;
-use ottla_disk::log::Dir;
+use ottla_disk::log::{Dir, Log};
 use ottla_system::{Instant, spawn_blocking};
 use ottla_types::clock::{SharedClock, milliseconds};
 use std::sync::Arc;
@@ -18,8 +18,13 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Each log that a search has looked at delays the next search by this much, so that searches take a small share of a
 /// core however many logs are written.
 const DELAY_PER_LOG: Duration = Duration::from_millis(1);
-/// After this many resume points the search is repeated, so that a busy log does not wait for thousands of others.
-const POINTS_PER_SEARCH: usize = 64;
+/// A point mostly waits for its flushes if the disk is saturated or has a high latency, so several are stored at once.
+/// Together they send the unwritten bytes of this many logs to the disk, which delays other flushes.
+const POINTS_PER_GROUP: usize = 4;
+/// After this many groups the search is repeated, so that a busy log does not wait for thousands of others.
+const GROUPS_PER_SEARCH: usize = 16;
+/// Limits a log dir to 20 points a second.
+const MIN_PAUSE_PER_POINT: Duration = Duration::from_millis(50);
 
 /// Flushes full segments, and writes the new recovery points to the checkpoint. Otherwise recovery after a crash would
 /// read everything that the broker has written since its start.
@@ -71,8 +76,8 @@ pub async fn by_time(
     }
 }
 
-/// Stores resume points for the logs of one log dir, one at a time. If more are due than the pace allows, the logs with
-/// the most new bytes come first.
+/// Stores resume points for the logs of one log dir. If more are due than the pace allows, the logs with the most new
+/// bytes come first.
 ///
 /// Runs until `stop` changes.
 pub async fn resume_points(
@@ -97,11 +102,14 @@ pub async fn resume_points(
         // If this panics, the periodic tasks fail at the same log and report it.
         let found = spawn_blocking(move || dirs.awaiting_resume_points(&dir, now)).await;
         let (logs, visited) = found.unwrap_or_default();
-        for log in logs.into_iter().take(POINTS_PER_SEARCH) {
+        for group in logs.chunks(POINTS_PER_GROUP).take(GROUPS_PER_SEARCH) {
             let (began, now) = (Instant::now(), clock.now());
-            // The log reports a failed disk itself. After any other error it is still due.
-            let _ = spawn_blocking(move || log.store_resume_point(now)).await;
-            if !pause(pause_after(began.elapsed()), &mut stop).await {
+            let store = |log: Arc<Log>| spawn_blocking(move || log.store_resume_point(now));
+            for storing in Vec::from_iter(group.iter().cloned().map(store)) {
+                // The log reports a failed disk itself. After any other error it is still due.
+                let _ = storing.await;
+            }
+            if !pause(pause_after(group.len(), began.elapsed()), &mut stop).await {
                 return;
             }
         }
@@ -109,10 +117,10 @@ pub async fn resume_points(
     }
 }
 
-/// Returns the pause after a resume point that has taken this long. It limits a log dir to 20 points a second, and
-/// their flushes to a fifth of the time. A slow point has mostly written records, which the disk must write anyway.
-fn pause_after(took: Duration) -> Duration {
-    (4 * took).clamp(Duration::from_millis(50), Duration::from_secs(1))
+/// Returns the pause after a group of resume points that has taken this long. It limits their flushes to a fifth of the
+/// time. A slow group has mostly waited for the disk's queue or written records, which the disk must write anyway.
+fn pause_after(points: usize, took: Duration) -> Duration {
+    (4 * took).clamp(MIN_PAUSE_PER_POINT * points as u32, Duration::from_secs(1))
 }
 
 /// Sleeps, and returns false as soon as `stop` changes.
