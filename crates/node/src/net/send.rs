@@ -304,7 +304,8 @@ mod linux {
     }
 
     /// Sends the range from `position` on, and returns true at its end. Returns false at bytes that are not in the page
-    /// cache. With `is_loaded`, the first `LOAD_BYTES` are sent without a check, which guarantees progress.
+    /// cache. `is_loaded` says that the caller has just loaded the first `LOAD_BYTES`. They are then sent even if the
+    /// kernel has evicted them again, because loading them once more could repeat forever.
     async fn send_cached(
         client: &Client<'_>,
         socket: &TcpStream,
