@@ -12,14 +12,23 @@
 //! | from 1 unit | Writeback runs until half of that is left. |
 //! | from 2 units, or from 1 for `MAX_BURST_TIME` | The disk is saturated. Writers keep the backlog at its target. |
 //!
-//! Holding writers helps only if it keeps the disk's queue short. If the disk stays slow to respond regardless, for
-//! example because another program fills its queue, throttling is *suspended* and the kernel limits the writers.
+//! Holding writers helps only if it keeps the disk's queue short. It cannot do so if the disk is slow to respond
+//! regardless, for example because another program fills its queue.
+//!
+//! | `Responsiveness` | throttling |
+//! |---|---|
+//! | `Quick` | May begin. |
+//! | `Uncertain` | Continues, but does not begin. |
+//! | `Slow` | Is *suspended*, so that only the kernel limits the writers. |
+//!
+//! There is one exception. A backlog above the kernel's threshold makes any disk slow, and only throttling cures that.
+//! So such a backlog causes no suspension, and is throttled as soon as an earlier suspension has expired.
 
+use super::KIB;
 use super::fair_queue::FairQueue;
-use super::latency::Latency;
+use super::latency::{Latency, Responsiveness};
 use super::rate::Rate;
 use super::usage::{Period, Saturation, Writer};
-use super::{KIB, MAX_HOLD};
 use ottla_system::Instant;
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
@@ -39,6 +48,8 @@ const MAX_PIECES_PER_STEP: usize = 256;
 const MIN_RATE: u64 = 8 * 1024 * KIB;
 /// On a saturated disk, the flush of one file delays others by about this time, or by two steps if they take longer.
 const MAX_TIME_PER_FILE: Duration = Duration::from_millis(250);
+/// A cloud volume reaches its throughput with writes of this size, despite its limit on operations.
+const MIN_TARGET_PER_FILE: u64 = 128 * KIB;
 /// Linux writes all bytes at once that are 30 s old.
 const MAX_TARGET_SECONDS: u64 = 10;
 /// For systems that do not tell their limit for unwritten bytes.
@@ -54,8 +65,6 @@ const PROMPT_TIME: Duration = Duration::from_secs(2);
 /// How often a saturated disk without work makes room again, because writers may not have used their turn.
 const IDLE_INTERVAL: Duration = Duration::from_millis(5);
 const PERIOD: Duration = Duration::from_secs(2);
-/// Throttling does not begin after a slow probe, or once the disk has been slow to respond for this long.
-const MAX_SLOW_TIME_TO_BEGIN: Duration = Duration::from_millis(500);
 /// A flood that is not throttled makes the disk slow by itself, so only a new attempt can tell whether throttling helps
 /// again. An attempt may slow producers for a few latencies, so it must be rare in comparison.
 const MIN_SUSPENSION: Duration = Duration::from_secs(30);
@@ -152,15 +161,14 @@ impl<F: Clone> Backlog<F> {
         let joined = unwritten.range.start.min(range.start)..range.end;
         self.bytes = self.bytes + length(&joined) - length(&unwritten.range);
         unwritten.range = joined;
-        self.suspend_if_slow(now);
-        let may_throttle = !self.is_suspended(now) && (self.is_responsive(now) || self.has_kernel_taken_over());
+        self.update_suspension(now);
         let unit = self.unit(now);
         let limit = match self.state {
             State::Writing { since } if now - since > MAX_BURST_TIME => unit,
             State::Collecting | State::Writing { .. } => 2 * unit,
             State::Saturated(_) => u64::MAX,
         };
-        if self.bytes > limit && may_throttle {
+        if self.bytes > limit && self.may_begin_throttling(now) {
             self.state = State::Saturated(Box::new(Saturated {
                 writers: FairQueue::default(),
                 period: Period::new(now),
@@ -189,7 +197,7 @@ impl<F: Clone> Backlog<F> {
 
     /// After a `Write`, call `written`. After a `Probe`, call `probed`.
     pub fn next(&mut self, now: Instant) -> Next<F> {
-        self.suspend_if_slow(now);
+        self.update_suspension(now);
         self.end_period_if_due(now);
         let is_due = self.is_due(now);
         match self.state {
@@ -245,29 +253,32 @@ impl<F: Clone> Backlog<F> {
     /// Ends a `Next::Probe`.
     pub fn probed(&mut self, now: Instant) {
         self.latency.end_probe(self.is_saturated(), now);
-        if self.latency.has_recovered(now) {
-            self.suspended_until = now;
-        }
     }
 
-    fn is_responsive(&self, now: Instant) -> bool {
-        !self.latency.is_slow() && self.latency.slow_time(now) <= MAX_SLOW_TIME_TO_BEGIN
-    }
-
-    /// Whether the kernel fills the disk's queue with the broker's own bytes. Throttling can cure that.
-    fn has_kernel_taken_over(&self) -> bool {
-        self.bytes > self.max_dirty_bytes
-    }
-
-    fn suspend_if_slow(&mut self, now: Instant) {
-        if self.has_kernel_taken_over() {
+    fn update_suspension(&mut self, now: Instant) {
+        if self.exceeds_kernel_threshold() {
             self.latency.forget_slow_time();
         }
-        // A disk that hangs must fill up, so that appends block and the broker notices the stall.
-        if self.latency.stays_slow(now) || self.latency.current_wait(now) > MAX_HOLD {
-            self.suspended_until = now + MIN_SUSPENSION.max(self.latency.median() * LATENCIES_PER_SUSPENSION);
-            self.end_saturation();
+        match self.latency.responsiveness(now) {
+            Responsiveness::Quick => self.suspended_until = now,
+            Responsiveness::Uncertain => {}
+            Responsiveness::Slow => {
+                self.suspended_until = now + MIN_SUSPENSION.max(self.latency.median() * LATENCIES_PER_SUSPENSION);
+                self.end_saturation();
+            }
         }
+    }
+
+    fn may_begin_throttling(&self, now: Instant) -> bool {
+        self.is_quick(now) || (self.exceeds_kernel_threshold() && !self.is_suspended(now))
+    }
+
+    fn is_quick(&self, now: Instant) -> bool {
+        self.latency.responsiveness(now) == Responsiveness::Quick
+    }
+
+    fn exceeds_kernel_threshold(&self) -> bool {
+        self.bytes > self.max_dirty_bytes
     }
 
     pub fn is_suspended(&self, now: Instant) -> bool {
@@ -275,7 +286,7 @@ impl<F: Clone> Backlog<F> {
     }
 
     fn end_period_if_due(&mut self, now: Instant) {
-        let is_responsive = self.is_responsive(now);
+        let is_quick = self.is_quick(now);
         let Some(saturated) = self.saturated() else { return };
         if now - saturated.period.began < PERIOD {
             return;
@@ -283,8 +294,8 @@ impl<F: Clone> Backlog<F> {
         let period = std::mem::replace(&mut saturated.period, Period::new(now));
         if period.busy.div_duration_f64(now - period.began) > 0.5 && period.has_held_writers {
             saturated.last_limit = now;
-            // Otherwise the broker's writes tell neither the disk's rate nor who is at fault.
-            if is_responsive && let Some(summary) = period.summary(now) {
+            // On a disk that others keep busy, the broker's writes show neither its rate nor who is at fault.
+            if is_quick && let Some(summary) = period.summary(now) {
                 saturated.summary = Some(summary);
             }
         }
@@ -326,18 +337,30 @@ impl<F: Clone> Backlog<F> {
     }
 
     fn step_bytes(&self, now: Instant) -> u64 {
-        let time = MIN_STEP_TIME.max(self.latency.estimate() * LATENCIES_PER_STEP);
-        self.bytes_in(time, now).min(self.max_target(now))
+        let bytes = self.efficient_write_bytes(now).max(self.bytes_in(MIN_STEP_TIME, now));
+        bytes.min(self.max_target(now))
+    }
+
+    /// Returns the size of a write for which the disk's latency hardly matters.
+    fn efficient_write_bytes(&self, now: Instant) -> u64 {
+        self.bytes_in(self.latency.estimate() * LATENCIES_PER_STEP, now)
     }
 
     fn bytes_in(&self, time: Duration, now: Instant) -> u64 {
         (self.bytes_per_second(now) as f64 * time.as_secs_f64()) as u64
     }
 
-    /// Two steps for each file, so that the disk needs few operations.
+    /// Returns the backlog that a saturated disk keeps.
+    ///
+    /// A larger one lets each file collect bytes for a larger write. But the kernel may send all of it to the disk at
+    /// once, and a controller resigns if its fsync waits for two seconds. So the target exceeds one second only if the
+    /// writes would otherwise be too small for this disk.
     fn target(&self, now: Instant) -> u64 {
-        let for_all_files = 2 * self.files.len() as u64 * self.step_bytes(now);
-        for_all_files.max(self.max_file_bytes(now)).min(self.max_target(now))
+        let files = self.files.len() as u64;
+        let useful = (files * 2 * self.step_bytes(now)).min(self.bytes_per_second(now));
+        let needed = files * self.efficient_write_bytes(now).max(MIN_TARGET_PER_FILE);
+        let target = useful.max(needed).max(self.max_file_bytes(now));
+        target.min(self.max_target(now))
     }
 
     fn max_file_bytes(&self, now: Instant) -> u64 {

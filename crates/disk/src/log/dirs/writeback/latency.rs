@@ -1,21 +1,34 @@
 //! Tracks how long a disk takes for a write that is not queued behind the broker's own steps.
 //!
-//! That time is the disk's own latency plus the queue of other programs. The duration of a step cannot tell it, because
-//! a step also takes long on a disk with a low rate. So a *probe*, a write of one page, runs between steps.
+//! That time is the disk's own latency plus the queue of other programs. Steps cannot measure it, because a step also
+//! takes long on a disk with a low throughput. So a *probe*, a write of one page, runs between steps.
 
+use super::MAX_HOLD;
 use ottla_system::Instant;
 use std::time::Duration;
 
-/// A disk with a higher latency is *slow*. Keeping it busy would take a queue of more than a second, so throttling
-/// could not protect an fsync.
+/// A probe that takes longer is *slow*. Keeping such a disk busy would take a queue of more than a second, so
+/// throttling could not protect an fsync.
 const MAX_LATENCY: Duration = Duration::from_millis(60);
 /// The estimate may rise to twice this at once.
 const USUAL_LATENCY: Duration = Duration::from_millis(2);
 /// No step is in flight during a probe, so probes are this many latencies apart.
 const LATENCIES_PER_PROBE: u32 = 50;
 const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(250);
-/// See `Latency::slow_time`.
+/// The limits of `Latency::slow_time` for `Responsiveness::Quick` and `Responsiveness::Slow`.
+const MAX_QUICK_TIME: Duration = Duration::from_millis(500);
 const MAX_SLOW_TIME: Duration = Duration::from_secs(3);
+
+/// How a disk responds when the broker's own steps are not in its queue.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Responsiveness {
+    /// The last probe was quick, and the broker has hardly waited for the disk since it was last slow.
+    Quick,
+    /// The disk has only just become slow or quick. A short disturbance looks the same.
+    Uncertain,
+    /// The disk has been slow for seconds, or it hangs.
+    Slow,
+}
 
 pub struct Latency {
     /// The durations of the last probes, beginning with the latest.
@@ -41,13 +54,29 @@ impl Latency {
         }
     }
 
-    /// Follows `median`. On a saturated disk it at most doubles with each probe: a long step delays fsyncs, and those
-    /// delay the next probes, so a short disturbance must not lead to one.
+    pub fn responsiveness(&self, now: Instant) -> Responsiveness {
+        // Appends must be able to fill up a disk that hangs, so that they block and the broker notices the stall.
+        if self.is_waiting && now - self.since > MAX_HOLD {
+            return Responsiveness::Slow;
+        }
+        match self.slow_probes_in_a_row() {
+            0 if self.slow_time(now) <= MAX_QUICK_TIME => Responsiveness::Quick,
+            // A single probe may take seconds if the kernel has just sent the broker's whole backlog to the disk.
+            2.. if self.slow_time(now) >= MAX_SLOW_TIME => Responsiveness::Slow,
+            _ => Responsiveness::Uncertain,
+        }
+    }
+
+    /// Returns the latency from which the size of a step is derived.
+    ///
+    /// It follows `median`, but on a saturated disk it at most doubles with each probe. Otherwise a short disturbance
+    /// could sustain itself: long steps delay fsyncs, and those delay the next probes.
     pub fn estimate(&self) -> Duration {
         self.estimate
     }
 
-    /// One probe may meet an fsync of the broker, or a gap in another program's writes.
+    /// Returns the median of the last probes. A single probe may meet an fsync of the broker, or a gap in another
+    /// program's writes.
     pub fn median(&self) -> Duration {
         let mut sorted = self.probes;
         sorted.sort();
@@ -56,6 +85,23 @@ impl Latency {
 
     pub fn is_probe_due(&self, now: Instant) -> bool {
         now >= self.next_probe
+    }
+
+    /// Begins the wait for a step or a probe.
+    pub fn begin_wait(&mut self, now: Instant) {
+        (self.slow_time, self.since, self.is_waiting) = (self.slow_time(now), now, true);
+    }
+
+    /// Returns the duration of the wait.
+    pub fn end_wait(&mut self, now: Instant) -> Duration {
+        let wait = now - self.since;
+        self.slow_time = if self.slow_probes_in_a_row() > 0 {
+            MAX_SLOW_TIME.min(self.slow_time + wait)
+        } else {
+            self.slow_time.saturating_sub(wait)
+        };
+        (self.since, self.is_waiting) = (now, false);
+        wait
     }
 
     /// Ends the wait for a probe. Delays in the broker, such as a wait for a thread, count because steps have them too.
@@ -68,7 +114,7 @@ impl Latency {
             self.median()
         };
         // While the disk is slow or gets slower, it matters more to learn quickly whether it stays so.
-        let pause = if self.is_slow() || self.estimate < self.median() {
+        let pause = if duration > MAX_LATENCY || self.estimate < self.median() {
             Duration::ZERO
         } else {
             duration.min(self.estimate) * LATENCIES_PER_PROBE
@@ -77,55 +123,22 @@ impl Latency {
         self.end_wait(now);
     }
 
-    pub fn is_slow(&self) -> bool {
-        self.probes[0] > MAX_LATENCY
+    /// Call this if the broker itself has made the disk slow.
+    pub fn forget_slow_time(&mut self) {
+        self.slow_time = Duration::ZERO;
     }
 
-    /// One long wait is not enough, because the kernel may have sent the broker's whole backlog to the disk.
-    pub fn stays_slow(&self, now: Instant) -> bool {
-        self.probes[..2].iter().all(|probe| *probe > MAX_LATENCY) && self.slow_time(now) >= MAX_SLOW_TIME
+    fn slow_probes_in_a_row(&self) -> usize {
+        self.probes.iter().take_while(|probe| **probe > MAX_LATENCY).count()
     }
 
-    pub fn has_recovered(&self, now: Instant) -> bool {
-        self.probes.iter().all(|probe| *probe <= MAX_LATENCY) && self.slow_time(now).is_zero()
-    }
-
-    pub fn current_wait(&self, now: Instant) -> Duration {
-        if self.is_waiting {
-            now - self.since
-        } else {
-            Duration::ZERO
-        }
-    }
-
-    pub fn begin_wait(&mut self, now: Instant) {
-        (self.slow_time, self.since, self.is_waiting) = (self.slow_time(now), now, true);
-    }
-
-    /// Returns the duration of the wait.
-    pub fn end_wait(&mut self, now: Instant) -> Duration {
-        let wait = now - self.since;
-        self.slow_time = if self.is_slow() {
-            MAX_SLOW_TIME.min(self.slow_time + wait)
-        } else {
-            self.slow_time.saturating_sub(wait)
-        };
-        (self.since, self.is_waiting) = (now, false);
-        wait
-    }
-
-    /// A measure that rises while the broker waits for a slow disk, up to `MAX_SLOW_TIME`, and falls otherwise.
-    /// The current wait is added to it, because the disk may have become slow since the last probe.
-    pub fn slow_time(&self, now: Instant) -> Duration {
+    /// A leaky bucket: it fills while the broker waits after a slow probe, up to `MAX_SLOW_TIME`, and drains at all
+    /// other times. The current wait is always added, because the disk may have become slow since the last probe.
+    fn slow_time(&self, now: Instant) -> Duration {
         if self.is_waiting {
             self.slow_time + (now - self.since)
         } else {
             self.slow_time.saturating_sub(now - self.since)
         }
-    }
-
-    /// Call this if the broker itself has made the disk slow.
-    pub fn forget_slow_time(&mut self) {
-        self.slow_time = Duration::ZERO;
     }
 }

@@ -268,7 +268,7 @@ fn a_flood_gets_most_of_the_rate_of_any_disk() {
 
 #[test]
 fn the_backlog_of_a_flood_shrinks_to_a_fraction_of_a_second_for_each_file() {
-    for (partitions, beside, limit) in [(1, 0, 12), (1, 10 * MB, 20), (10, 0, 20), (100, 0, 80)] {
+    for (partitions, beside, limit) in [(1, 0, 12), (1, 10 * MB, 20), (10, 0, 20), (100, 0, 40)] {
         let mut world = World::new(SMALL_VOLUME)
             .with("flood", partitions, 16_000, FLOOD)
             .with("beside", 100, 16_000, beside);
