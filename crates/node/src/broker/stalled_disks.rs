@@ -5,6 +5,10 @@
 //! Once all accesses that were waiting have ended, their real log dir is reported, and they catch up. Clients of a
 //! partition without other replicas wait.
 //!
+//! A healthy disk with a long queue can block an append for seconds, too, because the kernel pauses writers that have
+//! too many dirty pages, and those that need the file system's journal. Other leaders would only move that load, so the
+//! timeout is much longer while the device transfers data.
+//!
 //! The disk may also hold up work that all partitions depend on, such as applying metadata. Then the whole broker
 //! withdraws: it has itself fenced, and closes the connections of its clients, whom it could only mislead.
 
@@ -17,7 +21,7 @@ use crate::replication::placements::Placed;
 use crate::services::Services;
 use ottla_decisions::metadata::{Image, directory};
 use ottla_disk::log::{Access, Activity, Dir, Log};
-use ottla_system::{Instant, spawn_blocking};
+use ottla_system::{BlockDevice, Instant, spawn_blocking};
 use ottla_types::clock::milliseconds;
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
@@ -29,6 +33,10 @@ use tracing::warn;
 const CHECKS_PER_TIMEOUT: u32 = 3;
 /// A flush gets this many timeouts.
 const TIMEOUTS_PER_FLUSH: u32 = 4;
+/// A device that has transferred this much since the previous check is busy.
+const MIN_BUSY_BYTES: u64 = 1 << 20;
+/// A busy device gets this many timeouts. By default that is `replica.lag.time.max.ms`, for which Kafka waits.
+const TIMEOUTS_WHILE_BUSY: u32 = 20;
 /// Interval of the checks and reports during a stall.
 const STALL_INTERVAL: Duration = Duration::from_millis(250);
 /// During a stall, the broker withdraws if it takes longer than this to apply the metadata or to create a log.
@@ -53,8 +61,10 @@ struct Suspended {
 impl StallMonitor {
     /// Runs until it is dropped.
     pub async fn run(self) {
+        let dir = self.dir.clone();
+        let device = spawn_blocking(move || BlockDevice::of(dir.path())).await.ok().flatten();
         loop {
-            self.wait_for_stall().await;
+            self.wait_for_stall(device.as_ref()).await;
             let began = Instant::now();
             let path = self.dir.path().display();
             let suspended = self.suspend();
@@ -78,7 +88,7 @@ impl StallMonitor {
         }
     }
 
-    async fn wait_for_stall(&self) {
+    async fn wait_for_stall(&self, device: Option<&BlockDevice>) {
         let mut config = self.services.metadata.live.subscribe();
         let mut detector = StallDetector::default();
         loop {
@@ -87,7 +97,7 @@ impl StallMonitor {
                 detector = StallDetector::default();
                 // The sender is part of `self.services`, so this cannot fail.
                 let _ = config.changed().await;
-            } else if detector.check(&self.dir.activity) {
+            } else if detector.check(&self.dir.activity, || device?.transferred_bytes()) {
                 return;
             } else {
                 sleep(timeout / CHECKS_PER_TIMEOUT).await;
@@ -191,27 +201,38 @@ impl StallMonitor {
 struct StallDetector {
     progress: usize,
     pending: Option<Access>,
-    unchanged_checks: u32,
+    /// See `BlockDevice::transferred_bytes`. It is read only while an access is pending.
+    transferred_bytes: Option<u64>,
+    /// Grows with each check in which no access has ended: by 1 if the device was busy, else by `TIMEOUTS_WHILE_BUSY`.
+    suspicion: u32,
 }
 
 impl StallDetector {
     /// Returns whether the disk has stalled.
-    fn check(&mut self, activity: &Activity) -> bool {
+    fn check(&mut self, activity: &Activity, transferred_bytes: impl FnOnce() -> Option<u64>) -> bool {
         let progress = activity.progress();
         let pending = activity.pending();
         let is_stuck = pending.is_some() && (progress, pending) == (self.progress, self.pending);
-        let unchanged_checks = if is_stuck { self.unchanged_checks + 1 } else { 0 };
+        let transferred_bytes = pending.and_then(|_| transferred_bytes());
+        let counts = transferred_bytes.zip(self.transferred_bytes);
+        let is_busy = counts.is_some_and(|(now, before)| now.saturating_sub(before) >= MIN_BUSY_BYTES);
+        let suspicion = match (is_stuck, is_busy) {
+            (false, _) => 0,
+            (true, true) => self.suspicion + 1,
+            (true, false) => self.suspicion + TIMEOUTS_WHILE_BUSY,
+        };
         *self = StallDetector {
             progress,
             pending,
-            unchanged_checks,
+            transferred_bytes,
+            suspicion,
         };
         let timeouts = if pending == Some(Access::Write) {
             1
         } else {
             TIMEOUTS_PER_FLUSH
         };
-        unchanged_checks >= timeouts * CHECKS_PER_TIMEOUT
+        suspicion >= timeouts * CHECKS_PER_TIMEOUT * TIMEOUTS_WHILE_BUSY
     }
 }
 
@@ -232,9 +253,20 @@ mod tests {
             let mut detector = StallDetector::default();
             let has_stalled = (0..10).any(|_| {
                 let _pending = access.map(|access| activity.begin(access));
-                (0..checks).any(|_| detector.check(&activity))
+                (0..checks).any(|_| detector.check(&activity, || None))
             });
             assert_eq!(has_stalled, expected, "{access:?} for {checks} checks");
+        }
+    }
+
+    #[test]
+    fn a_device_that_transfers_data_gets_twenty_timeouts() {
+        for (bytes_per_check, expected_checks) in [(0, 3), (100_000, 3), (15_000_000, 60)] {
+            let activity = Activity::default();
+            let _pending = activity.begin(Access::Write);
+            let mut detector = StallDetector::default();
+            let checks = (0..100).find(|check| detector.check(&activity, || Some(check * bytes_per_check)));
+            assert_eq!(checks, Some(expected_checks), "{bytes_per_check}");
         }
     }
 
