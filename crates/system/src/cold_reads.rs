@@ -12,6 +12,7 @@ use std::collections::VecDeque;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
+use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::FileExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -23,6 +24,9 @@ use tokio::sync::oneshot;
 pub const LOAD_BYTES: u32 = 1 << 20;
 /// While there are fewer jobs than the limit allows, each reads ahead, up to this multiple of `LOAD_BYTES`.
 const MAX_READ_AHEAD: usize = 4;
+/// A job reads ahead only in a file that was among this many latest loads. A consumer of hundreds of partitions returns
+/// to each one so rarely that the kernel would evict the pages before they are used.
+const RECENT_LOADS: usize = 20;
 /// Threads for the cold reads of all log directories together. This is half of tokio's blocking pool.
 const MAX_THREADS: usize = 256;
 
@@ -48,6 +52,19 @@ struct Queue {
     /// The jobs that have not begun, by priority.
     waiting: [VecDeque<Box<dyn Job>>; 2],
     threads: usize,
+    /// The files of the latest loads, beginning with the oldest.
+    recent: VecDeque<RawFd>,
+}
+
+impl Queue {
+    /// Notes a load of this file, and returns how many of the recent loads were for it, including this one.
+    fn count_load(&mut self, file: RawFd) -> usize {
+        if self.recent.len() == RECENT_LOADS {
+            self.recent.pop_front();
+        }
+        self.recent.push_back(file);
+        self.recent.iter().filter(|recent| **recent == file).count()
+    }
 }
 
 impl ColdReads {
@@ -147,8 +164,9 @@ impl ColdReads {
         if portable_io() {
             return Ok(());
         }
-        let share = (self.limit() / self.pending.load(Relaxed).max(1)).clamp(1, MAX_READ_AHEAD);
-        let window = share as u64 * u64::from(LOAD_BYTES);
+        let loads = self.queue.lock().count_load(file.as_raw_fd());
+        let share = self.limit() / self.pending.load(Relaxed).max(1);
+        let window = share.min(loads).clamp(1, MAX_READ_AHEAD) as u64 * u64::from(LOAD_BYTES);
         let end = positions.end.max(positions.start + u64::from(LOAD_BYTES));
         let mut start = positions.start;
         while start < end {
@@ -311,6 +329,23 @@ mod tests {
             drop(reads.submit(Priority::Consumer, move |_| drop(file)));
         }
         assert!(Arc::strong_count(&file) < 20);
+    }
+
+    #[test]
+    fn only_a_reader_that_soon_returns_to_a_file_gets_read_ahead() {
+        const MIB: u64 = LOAD_BYTES as u64;
+        for (file_count, reads_ahead) in [(2, true), (2 * RECENT_LOADS, false)] {
+            let reads = ColdReads::default();
+            let files = Vec::from_iter((0..file_count).map(|_| tempfile::tempfile_in("/var/tmp").unwrap()));
+            for position in [0, MIB] {
+                for file in &files {
+                    file.set_len(8 * MIB).unwrap();
+                    reads.load(file, position..position + MIB).unwrap();
+                }
+            }
+            let following = cached_length(files.last().unwrap(), 2 * MIB, 100);
+            assert_eq!(following == Some(100), reads_ahead, "{file_count}");
+        }
     }
 
     #[tokio::test]
