@@ -63,8 +63,6 @@ struct FollowedPartition {
     committed: Option<Offset>,
     /// Whether the metadata has this replica in the ISR.
     is_in_isr: bool,
-    /// Whether a reassignment is adding this replica.
-    is_being_added: bool,
     /// Whether the log has reached `committed` since the replica has left the ISR. From then on the leader may wait
     /// for it, even if it falls behind again.
     has_caught_up: bool,
@@ -149,7 +147,6 @@ impl Followed {
             progress: None,
             committed: None,
             is_in_isr,
-            is_being_added: false,
             has_caught_up: false,
             due: AT_ONCE,
             failures: 0,
@@ -160,13 +157,6 @@ impl Followed {
         self.leave(&key);
         self.partitions.insert(key, one);
         self.look_up_at(&key, AT_ONCE);
-    }
-
-    /// Notes whether a reassignment is adding this replica.
-    pub fn set_being_added(&mut self, key: &PartitionKey, is_being_added: bool) {
-        if let Some(one) = self.partitions.get_mut(key) {
-            one.is_being_added = is_being_added;
-        }
     }
 
     /// Stops following a partition. The next request tells the leader to remove it from the fetch session.
@@ -254,9 +244,6 @@ impl Followed {
         self.saturations += u32::from(before.is_none_or(|until| until <= now));
         if let Some(one) = self.partitions.get_mut(key) {
             one.saturated_in = self.saturations;
-            if one.is_being_added {
-                return Writer::Reassignment;
-            }
         }
         Writer::CatchUp
     }

@@ -246,10 +246,8 @@ impl Fetchers {
             .assignments
             .entry(place)
             .or_insert_with(|| self.spawn(place, &running.teams[&partition.leader]));
-        let mut followed = assignment.followed.lock();
-        followed.follow(*key, partition.leader_epoch, partition.isr.contains(&node_id));
-        followed.set_being_added(key, partition.adding.contains(&node_id));
-        drop(followed);
+        let (epoch, is_in_isr) = (partition.leader_epoch, partition.isr.contains(&node_id));
+        assignment.followed.lock().follow(*key, epoch, is_in_isr);
         assignment.changed.notify_one();
     }
 

@@ -40,6 +40,10 @@ use tokio::sync::oneshot;
 const MAX_AGE: Duration = Duration::from_secs(5);
 /// A flush of another file waits for about two steps.
 const MIN_STEP_TIME: Duration = Duration::from_millis(25);
+/// A disk has *run dry* if it delayed one reply for so long that it finished both steps meanwhile. Probes rarely meet
+/// such delays. For `DRY_MEMORY` afterwards, steps are this long, so that the disk has work during the next delay.
+const STEP_TIME_AFTER_DRY: Duration = Duration::from_millis(125);
+const DRY_MEMORY: Duration = Duration::from_secs(5);
 /// With this, the broker's steps are over 90 % of the disk's queue, whatever other programs add to it. The disk then
 /// spends about as much of its time on them as it would with the kernel's own writeback.
 const LATENCIES_PER_STEP: u32 = 8;
@@ -59,8 +63,9 @@ const DEFAULT_MAX_DIRTY_BYTES: u64 = 1024 * 1024 * KIB;
 const MAX_BURST_TIME: Duration = Duration::from_secs(3);
 /// The disk is no longer saturated once it has been the limit in no `Period` for this long.
 const CALM_TIME: Duration = Duration::from_secs(10);
-/// After a saturation, writeback stays as prompt until it has had a pause of this length. Another broker may be the
-/// limit for a while, and this disk must not rest meanwhile.
+/// On a saturated or slow disk, writeback is *prompt*: it collects hardly any bytes, which would add to a long queue.
+/// It stays so until it has had a pause of this length, because another broker may be the limit for a while, and this
+/// disk must not rest meanwhile.
 const PROMPT_TIME: Duration = Duration::from_secs(2);
 /// How often a saturated disk without work makes room again, because writers may not have used their turn.
 const IDLE_INTERVAL: Duration = Duration::from_millis(5);
@@ -101,6 +106,10 @@ pub struct Backlog<F> {
     latency: Latency,
     /// See `ottla_system::max_dirty_bytes`.
     pub max_dirty_bytes: u64,
+    /// How long the task has waited for the step that finished last.
+    last_wait: Duration,
+    /// See `STEP_TIME_AFTER_DRY`.
+    long_steps_until: Instant,
     state: State,
     /// See `PROMPT_TIME`.
     prompt_until: Instant,
@@ -139,6 +148,8 @@ impl<F: Clone> Backlog<F> {
             rate: Rate::new(now),
             latency: Latency::new(now),
             max_dirty_bytes: DEFAULT_MAX_DIRTY_BYTES,
+            last_wait: Duration::ZERO,
+            long_steps_until: now,
             state: State::Collecting,
             prompt_until: now,
             suspended_until: now,
@@ -221,10 +232,10 @@ impl<F: Clone> Backlog<F> {
         } else {
             return Next::Wait(self.next_wakeup(now));
         };
-        self.latency.begin_wait(now);
-        if self.is_saturated() || (is_due && now < self.prompt_until) {
+        if self.is_saturated() || !self.is_quick(now) || (is_due && now < self.prompt_until) {
             self.prompt_until = now + PROMPT_TIME;
         }
+        self.latency.begin_wait(now);
         next
     }
 
@@ -239,6 +250,12 @@ impl<F: Clone> Backlog<F> {
     /// Ends a `Next::Write`. `bytes` are those of the finished step that a flush had not written before.
     pub fn written(&mut self, bytes: u64, now: Instant) {
         let time = self.latency.end_wait(now);
+        let wait_before = std::mem::replace(&mut self.last_wait, time);
+        let has_run_dry =
+            self.bytes_in(wait_before, now) > 3 * self.step_bytes(now) && 4 * self.bytes_in(time, now) < bytes;
+        if has_run_dry {
+            self.long_steps_until = now + DRY_MEMORY;
+        }
         // Steps of old bytes are too small and too rare to tell the rate. During a suspension, the kernel may have
         // written the bytes already.
         if !matches!(self.state, State::Collecting) && !self.is_suspended(now) {
@@ -283,6 +300,11 @@ impl<F: Clone> Backlog<F> {
 
     pub fn is_suspended(&self, now: Instant) -> bool {
         now < self.suspended_until
+    }
+
+    /// Returns true if the disk is slow to respond, and the steps do not keep up with the writers.
+    pub fn is_behind(&self, now: Instant) -> bool {
+        !self.is_quick(now) && self.bytes() > self.bytes_per_second(now)
     }
 
     fn end_period_if_due(&mut self, now: Instant) {
@@ -336,8 +358,13 @@ impl<F: Clone> Backlog<F> {
         self.rate.per_second(now).max(MIN_RATE)
     }
 
-    fn step_bytes(&self, now: Instant) -> u64 {
-        let bytes = self.efficient_write_bytes(now).max(self.bytes_in(MIN_STEP_TIME, now));
+    pub fn step_bytes(&self, now: Instant) -> u64 {
+        let min_time = if now < self.long_steps_until {
+            STEP_TIME_AFTER_DRY
+        } else {
+            MIN_STEP_TIME
+        };
+        let bytes = self.efficient_write_bytes(now).max(self.bytes_in(min_time, now));
         bytes.min(self.max_target(now))
     }
 

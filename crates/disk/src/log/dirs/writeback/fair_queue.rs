@@ -3,7 +3,7 @@
 //! Each flow has a position, which its writes move forward. `served` follows as the disk makes room. A writer waits
 //! while its flow is too far ahead of that. So a flow that needs less than its share never waits.
 
-use super::usage::{Client, Period, Writer};
+use super::usage::{Client, FOLLOWER_SHARES, Period, Writer};
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,7 +17,6 @@ enum Flow {
     /// A follower does not know who has produced the records, so it goes by the topic.
     Followers(Arc<str>),
     CatchUp,
-    Reassignments,
 }
 
 /// The writers of one disk.
@@ -31,9 +30,10 @@ pub struct FairQueue {
     arrivals: u64,
     /// Bytes that may be let through before the disk has made more room.
     credit: i64,
-    /// Tells how many connections and clients are busy. `None` in the first period.
+    /// Tells how many connections are busy. `None` in the first period.
     last_period: Option<Period>,
-    busy_clients: u64,
+    /// `Period::used_shares` of the last period.
+    used_shares: f64,
 }
 
 /// A writer that waits. Dropping this lets it go on.
@@ -86,13 +86,10 @@ impl FairQueue {
                     of_connection
                 }
             }
-            // With three replicas they need two. With more than that, they never fall behind their own producers.
-            Writer::Follower => self.advance(Flow::Followers(topic.clone()), bytes / 3.0),
-            // Producers lose the same bytes with any share, but a smaller one leaves partitions without a replica for
-            // longer.
-            Writer::CatchUp => self.advance(Flow::CatchUp, bytes / 12.0),
-            // No replica is missing, so reassignments get only as much as the busy producers together.
-            Writer::Reassignment => self.advance(Flow::Reassignments, bytes / self.busy_clients.max(1) as f64),
+            Writer::Follower => self.advance(Flow::Followers(topic.clone()), bytes / FOLLOWER_SHARES),
+            // Replicas that catch up take all that they can get. They get as much as everyone else together, so they
+            // do not slow down a load that needs less than about half of the disk.
+            Writer::CatchUp => self.advance(Flow::CatchUp, bytes / self.used_shares.max(1.0)),
         }
     }
 
@@ -130,7 +127,7 @@ impl FairQueue {
 
     /// Adjusts the shares to the usage of this period, and forgets idle flows.
     pub fn end_period(&mut self, period: Period) {
-        self.busy_clients = period.busy_clients();
+        self.used_shares = period.used_shares();
         self.last_period = Some(period);
         self.positions.retain(|_, position| *position > self.served);
     }

@@ -323,16 +323,46 @@ fn many_modest_clients_that_together_saturate_the_disk_are_held() {
 }
 
 #[test]
-fn replicas_that_catch_up_go_before_followers_and_those_before_a_client_with_many_connections() {
+fn replicas_that_catch_up_get_about_half_and_followers_go_before_a_client_with_many_connections() {
     let mut world = (0..22).fold(World::new(SMALL_VOLUME), |world, _| world.with("t", 1, MB / 4, FLOOD));
     world.producers[0].follower = Some(Writer::CatchUp);
     world.producers[1].follower = Some(Writer::Follower);
     world.run(30);
     let rates = world.run(20);
     assert!(
-        (20.0..24.0).contains(&rates[0]) && (4.5..6.5).contains(&rates[1]),
+        (11.5..16.5).contains(&rates[0]) && (10.0..12.5).contains(&rates[1]),
         "{rates:?}"
     );
+}
+
+#[test]
+fn a_replica_that_catches_up_does_not_slow_down_a_load_that_needs_two_fifths_of_the_disk() {
+    for (produced, followed) in [(12, 0), (0, 12), (4, 8), (10, 2)] {
+        let mut world = World::new(SMALL_VOLUME)
+            .with("app", 3, 16_000, produced * MB)
+            .with("followed", 3, 16_000, followed * MB)
+            .replicating(Writer::Follower)
+            .with("behind", 10, MB, FLOOD)
+            .replicating(Writer::CatchUp);
+        world.run(20);
+        let rates = world.run(20);
+        assert!(rates[0] + rates[1] > 11.9 && rates[2] > 15.0, "{rates:?}");
+    }
+}
+
+#[test]
+fn a_disk_whose_replies_are_sometimes_late_is_kept_busy() {
+    for (offered, expected) in [(100 * MB, 97.0), (FLOOD, 100.0)] {
+        let mut world = World::new(CLOUD_VOLUME).with("app", 6, 100_000, offered);
+        // A tenth of the time, the latency is 150 ms. The checksum stands in for a random number.
+        for slice in 0..2_000_u32 {
+            let is_late = crc32c::crc32c(&slice.to_be_bytes()).is_multiple_of(10);
+            world.disk = CLOUD_VOLUME.with_latency(if is_late { 150 } else { 1 });
+            (0..30).for_each(|_| world.tick());
+        }
+        let rate = world.producers[0].written as f64 / (60 * MB) as f64;
+        assert!(rate > expected, "{offered}: {rate}");
+    }
 }
 
 #[test]
@@ -462,6 +492,16 @@ fn a_modest_producer_keeps_its_rate_on_a_disk_that_is_shared_or_far_away() {
 }
 
 #[test]
+fn a_disk_that_is_far_away_but_keeps_up_has_a_small_backlog() {
+    let mut world = World::new(CLOUD_VOLUME.with_latency(120)).with("app", 6, 100_000, 20 * MB);
+    world.run(20);
+    for _ in 0..20 {
+        world.run(1);
+        assert!(!world.backlog.is_behind(world.now), "{}", world.backlog.bytes());
+    }
+}
+
+#[test]
 fn a_small_memory_limit_does_not_cap_the_rate_of_a_fast_disk() {
     for latency in [1, 20] {
         let disk = Disk::new(500 * MB, Duration::ZERO).with_latency(latency);
@@ -477,11 +517,12 @@ fn a_small_memory_limit_does_not_cap_the_rate_of_a_fast_disk() {
 fn throttling_is_suspended_while_another_program_fills_the_queue() {
     let mut world = World::new(CLOUD_VOLUME).with("flood", 10, MB, 150 * MB);
     world.run(20);
-    assert!(world.backlog.is_saturated());
+    assert!(world.backlog.is_saturated() && !world.backlog.is_behind(world.now));
     world.disk = CLOUD_VOLUME.with_other_write(16 * MB);
     world.run(5);
     world.run(20);
     assert_eq!(world.producers[0].waits, 0);
+    assert!(world.backlog.is_behind(world.now));
     world.disk = CLOUD_VOLUME;
     world.run(40);
     world.run(1);
@@ -559,7 +600,7 @@ fn a_reassignment_leaves_half_of_the_disk_to_producers_and_is_named_in_their_pla
     let mut world = World::new(SMALL_VOLUME)
         .with("app", 3, 16_000, 12 * MB)
         .with("moved", 10, MB, FLOOD)
-        .replicating(Writer::Reassignment);
+        .replicating(Writer::CatchUp);
     world.run(20);
     let rates = world.run(20);
     assert!(rates[0] > 11.9 && rates[1] > 16.0, "{rates:?}");

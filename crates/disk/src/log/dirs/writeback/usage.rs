@@ -13,6 +13,9 @@ const MAX_COUNTED: usize = 1024;
 const MAX_NAME_BYTES: usize = 200;
 /// With three replicas and evenly spread leaders, a broker copies this many bytes for each byte of its own producers.
 const COPIES_PER_PRODUCED_BYTE: u64 = 2;
+/// The shares of a topic's followers, if a client has one. They get more than they need with three replicas, so that
+/// they never fall behind their own producers.
+pub(super) const FOLLOWER_SHARES: f64 = (COPIES_PER_PRODUCED_BYTE + 1) as f64;
 
 /// Who appends to a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,10 +27,8 @@ pub enum Writer<'a> {
     },
     /// A follower that commits wait for.
     Follower,
-    /// A follower that has fallen out of the ISR.
+    /// A follower that has fallen out of the ISR, or that a reassignment is adding.
     CatchUp,
-    /// A follower that a reassignment adds, and that has not caught up yet.
-    Reassignment,
 }
 
 /// Identifies a client as quotas do.
@@ -72,7 +73,7 @@ pub struct Period {
     /// The bytes of all kinds of followers, by topic.
     copies: Tally<Arc<str>>,
     /// The part of `copies` that is from `Writer::Follower`.
-    follower_bytes: u64,
+    followers: Tally<Arc<str>>,
 }
 
 #[derive(Default)]
@@ -91,7 +92,7 @@ impl Period {
             appended_bytes: 0,
             clients: BTreeMap::new(),
             copies: Tally::default(),
-            follower_bytes: 0,
+            followers: Tally::default(),
         }
     }
 
@@ -109,10 +110,10 @@ impl Period {
                 usage.connections.add(connection, bytes);
             }
             Writer::Follower => {
-                self.follower_bytes += bytes;
+                self.followers.add(topic.clone(), bytes);
                 self.copies.add(topic.clone(), bytes);
             }
-            Writer::CatchUp | Writer::Reassignment => self.copies.add(topic.clone(), bytes),
+            Writer::CatchUp => self.copies.add(topic.clone(), bytes),
         }
     }
 
@@ -125,11 +126,13 @@ impl Period {
         }
     }
 
-    /// The number of clients that have written at least half as much as the busiest one.
-    pub fn busy_clients(&self) -> u64 {
-        let bytes = || self.clients.values().map(|usage| usage.topics.total);
-        let most = bytes().max().unwrap_or(0);
-        bytes().filter(|bytes| *bytes >= most / 2).count() as u64
+    /// How many shares the producers and the followers in the ISR have used together, but at least 1. The busiest of
+    /// them shows how many bytes a share was worth.
+    pub fn used_shares(&self) -> f64 {
+        let of_client = self.clients.values().map(|usage| usage.topics.total).max();
+        let bytes_per_share = (of_client.unwrap_or(0) as f64).max(self.followers.largest as f64 / FOLLOWER_SHARES);
+        let produced = self.appended_bytes - self.copies.total;
+        ((produced + self.followers.total) as f64 / bytes_per_share.max(1.0)).max(1.0)
     }
 
     /// `None` while the backlog shrinks. The client that caused it may then be allowed less than the others.
@@ -139,7 +142,7 @@ impl Period {
         }
         // A client that floods all brokers is also the cause of what this one copies from the others.
         let produced = self.appended_bytes - self.copies.total;
-        let other_copies = self.copies.total - self.follower_bytes.min(COPIES_PER_PRODUCED_BYTE * produced);
+        let other_copies = self.copies.total - self.followers.total.min(COPIES_PER_PRODUCED_BYTE * produced);
         let (client, topics) = match self.clients.iter().max_by_key(|(_, usage)| usage.topics.total) {
             Some((client, usage)) if usage.topics.total >= other_copies => (Some(client.clone()), &usage.topics),
             _ => (None, &self.copies),
