@@ -98,11 +98,15 @@ pub async fn resume_points(
         if !dir.may_need_resume_points(now) {
             continue;
         }
-        let (dirs, dir) = (replica_manager.dirs.clone(), dir.clone());
+        let (dirs, searched) = (replica_manager.dirs.clone(), dir.clone());
         // If this panics, the periodic tasks fail at the same log and report it.
-        let found = spawn_blocking(move || dirs.awaiting_resume_points(&dir, now)).await;
+        let found = spawn_blocking(move || dirs.awaiting_resume_points(&searched, now)).await;
         let (logs, visited) = found.unwrap_or_default();
         for group in logs.chunks(POINTS_PER_GROUP).take(GROUPS_PER_SEARCH) {
+            if dir.writeback.is_behind() {
+                // A flush would now block all appends for seconds. The logs stay due.
+                break;
+            }
             let (began, now) = (Instant::now(), clock.now());
             let store = |log: Arc<Log>| spawn_blocking(move || log.store_resume_point(now));
             for storing in Vec::from_iter(group.iter().cloned().map(store)) {
@@ -118,9 +122,11 @@ pub async fn resume_points(
 }
 
 /// Returns the pause after a group of resume points that has taken this long. It limits their flushes to a fifth of the
-/// time. A slow group has mostly waited for the disk's queue or written records, which the disk must write anyway.
+/// time, or to half of it if they are slow. A slow group has mostly waited for the disk's queue or written records,
+/// which the disk must write anyway.
 fn pause_after(points: usize, took: Duration) -> Duration {
-    (4 * took).clamp(MIN_PAUSE_PER_POINT * points as u32, Duration::from_secs(1))
+    let longest = took.max(Duration::from_secs(1));
+    (4 * took).clamp(MIN_PAUSE_PER_POINT * points as u32, longest)
 }
 
 /// Sleeps, and returns false as soon as `stop` changes.

@@ -157,6 +157,8 @@ impl Log {
     /// Flushes the log, and stores a resume point at its end. Appends wait only while the producer snapshot is written
     /// to the page cache. Nothing is stored if the log is rolled or truncated meanwhile.
     pub fn store_resume_point(&self, now: Timestamp) -> Result<(), Rejection> {
+        let active = self.tail().segment.clone();
+        self.dir.prepare_flush(&active);
         let mut writer = self.writer();
         self.usable()?;
         let draft = self.draft_resume_point(&mut writer, now);

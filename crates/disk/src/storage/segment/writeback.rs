@@ -5,6 +5,11 @@ use ottla_system as system;
 use std::io;
 use std::ops::Range;
 
+/// How often `write_back_in_steps` starts anew for the bytes that were appended meanwhile.
+const MAX_PASSES: usize = 4;
+/// While ext4 sends a larger range to a full queue, it keeps its journal from committing, and all appends wait.
+const MAX_BYTES_PER_CALL: u64 = 1 << 20;
+
 /// What is known about the pages of a `.log` file.
 #[derive(Default)]
 pub(super) struct Written {
@@ -18,8 +23,10 @@ impl Segment {
     /// Begins what `write_back` waits for, so that the disk gets the ranges of many files at once.
     pub fn start_writeback(&self, range: &Range<u64>) {
         let range = self.written.lock().rest_of(range);
-        if let Some((range, file)) = range.and_then(|range| Some((range, self.file().ok()?))) {
-            system::start_writeback(&file, range);
+        let Some(range) = range else { return };
+        let Ok(file) = self.file() else { return };
+        for start in range.clone().step_by(MAX_BYTES_PER_CALL as usize) {
+            system::start_writeback(&file, start..range.end.min(start + MAX_BYTES_PER_CALL));
         }
     }
 
@@ -38,6 +45,22 @@ impl Segment {
             written.failure = Some(error.kind());
         }
         range.end - range.start
+    }
+
+    /// Writes the segment in steps of this size, so that a flush has little left to add to the disk's queue.
+    /// Bytes that are appended meanwhile are included, unless they come nearly as fast as the disk writes them.
+    pub fn write_back_in_steps(&self, step_bytes: u64) {
+        for _ in 0..MAX_PASSES {
+            let unwritten = self.written.lock().to..self.size();
+            if unwritten.end <= unwritten.start + step_bytes {
+                return;
+            }
+            for start in unwritten.step_by(step_bytes as usize) {
+                let step = start..self.size().min(start + step_bytes);
+                self.start_writeback(&step);
+                self.write_back(&step);
+            }
+        }
     }
 
     pub fn has_failed_writeback(&self) -> bool {

@@ -102,6 +102,11 @@ impl Writeback {
         self.backlog.lock().is_suspended(Instant::now())
     }
 
+    /// Returns true if a flush would add a large backlog to a queue that is long already.
+    pub fn is_behind(&self) -> bool {
+        self.backlog.lock().is_behind(Instant::now())
+    }
+
     /// Bytes that logs have reported, and that are not written yet.
     pub fn unwritten_bytes(&self) -> u64 {
         self.backlog.lock().bytes()
@@ -224,6 +229,15 @@ impl DirHandle {
         writeback.changed.notify_one();
         let deadline = now + MAX_HOLD;
         Some(Hold { turn, deadline })
+    }
+
+    /// Call this before a flush that nobody waits for. On its own, the flush would send seconds of writes to the disk
+    /// at once, and appends to any log that need the file system's journal would wait behind them.
+    pub(crate) fn prepare_flush(&self, segment: &Segment) {
+        if let Some(writeback) = self.writeback() {
+            let step_bytes = writeback.backlog.lock().step_bytes(Instant::now());
+            segment.write_back_in_steps(step_bytes.max(CHUNK_BYTES));
+        }
     }
 
     /// Call this when the active segment has grown by `bytes`.
