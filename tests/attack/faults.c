@@ -119,7 +119,11 @@ int fdatasync(int file) { return sync_with(SYS_fdatasync, file); }
 int sync_file_range(int file, off64_t at, off64_t size, unsigned flags) {
     if (!faults || !(flags & SYNC_FILE_RANGE_WAIT_AFTER) || !meant(file)) return 0;
     stall(file);
-    if (faults->sync_bytes_per_ms) pause_ms(unsynced_bytes(file, at + size) / faults->sync_bytes_per_ms);
+    if (faults->sync_bytes_per_ms) {
+        /* Unlike a flush, this does not wait for bytes before its range. */
+        int64_t bytes = unsynced_bytes(file, at + size);
+        pause_ms((bytes < size ? bytes : size) / faults->sync_bytes_per_ms);
+    }
     errno = faults->range_errno;
     return errno ? -1 : 0;
 }
