@@ -24,8 +24,8 @@ use tokio::sync::oneshot;
 pub const LOAD_BYTES: u32 = 1 << 20;
 /// While there are fewer jobs than the limit allows, each reads ahead, up to this multiple of `LOAD_BYTES`.
 const MAX_READ_AHEAD: usize = 4;
-/// A job reads ahead only in a file that was among this many latest loads. A consumer of hundreds of partitions returns
-/// to each one so rarely that the kernel would evict the pages before they are used.
+/// How many recent loads are remembered. A job reads ahead only if one of them was for the same file. A consumer of
+/// hundreds of partitions returns to each one so rarely that the kernel would evict the pages before they are used.
 const RECENT_LOADS: usize = 20;
 /// Threads for the cold reads of all log directories together. This is half of tokio's blocking pool.
 const MAX_THREADS: usize = 256;

@@ -104,7 +104,7 @@ pub async fn resume_points(
         let (logs, visited) = found.unwrap_or_default();
         for group in logs.chunks(POINTS_PER_GROUP).take(GROUPS_PER_SEARCH) {
             if dir.writeback.is_behind() {
-                // A flush would now block all appends for seconds. The logs stay due.
+                // A flush could now block all appends for seconds. The next search finds these logs again.
                 break;
             }
             let (began, now) = (Instant::now(), clock.now());

@@ -35,7 +35,8 @@ const CHECKS_PER_TIMEOUT: u32 = 3;
 const TIMEOUTS_PER_FLUSH: u32 = 4;
 /// A device that has transferred this much since the previous check is busy.
 const MIN_BUSY_BYTES: u64 = 1 << 20;
-/// A busy device gets this many timeouts. By default that is `replica.lag.time.max.ms`, for which Kafka waits.
+/// The stall timeout is multiplied by this while the device is busy. With the defaults, that gives 30 s, which is
+/// how long Kafka keeps a slow follower in the ISR (`replica.lag.time.max.ms`).
 const TIMEOUTS_WHILE_BUSY: u32 = 20;
 /// Interval of the checks and reports during a stall.
 const STALL_INTERVAL: Duration = Duration::from_millis(250);

@@ -63,7 +63,7 @@ const DEFAULT_MAX_DIRTY_BYTES: u64 = 1024 * 1024 * KIB;
 const MAX_BURST_TIME: Duration = Duration::from_secs(3);
 /// The disk is no longer saturated once it has been the limit in no `Period` for this long.
 const CALM_TIME: Duration = Duration::from_secs(10);
-/// On a saturated or slow disk, writeback is *prompt*: it collects hardly any bytes, which would add to a long queue.
+/// On a saturated or slow disk, writeback is *prompt*: it starts early, to avoid adding a burst to a long queue.
 /// It stays so until it has had a pause of this length, because another broker may be the limit for a while, and this
 /// disk must not rest meanwhile.
 const PROMPT_TIME: Duration = Duration::from_secs(2);
