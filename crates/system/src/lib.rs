@@ -53,14 +53,14 @@ mod workers;
 pub use clock::SystemClock;
 pub use cold_reads::{ColdReads, LOAD_BYTES, Priority};
 pub use container::Container;
-pub use device::BlockDevice;
+pub use device::{BlockDevice, max_dirty_bytes};
 pub use enough_threads::check_threads;
 pub use heap::{give_back_memory, heap_in_use, held_memory, limit_arenas};
 pub use limited_read::read_limited;
 pub use names::look_up_without_modules;
 pub use node_threads::{NodeThreads, is_killed, login_turns};
 pub use output::{announce, finish, print_error, print_line, print_warning};
-pub use page_cache::{BorrowedPages, max_dirty_bytes};
+pub use page_cache::BorrowedPages;
 pub use port_reservation::PortReservation;
 pub use portable::portable_io;
 #[cfg(not(simulation))]

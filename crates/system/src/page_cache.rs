@@ -1,40 +1,9 @@
-//! Reads the part of a file that is in the page cache, and reports when a read would have to wait for the disk. Also
-//! finds the limit for unwritten pages.
+//! Reads the part of a file that is in the page cache, and reports when a read would have to wait for the disk.
 
 use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::{FileExt, MetadataExt};
-use std::path::Path;
-
-/// How many unwritten bytes Linux allows on the disk of this folder before it writes them by itself. That depends on
-/// the machine, the container and the device. `None` if the system does not tell.
-pub fn max_dirty_bytes(folder: &Path) -> Option<u64> {
-    if super::portable_io() {
-        return None;
-    }
-    let read = |path: &str| std::fs::read_to_string(path).ok();
-    let of_machine = || {
-        let counters = read("/proc/vmstat")?;
-        let mut lines = counters.lines();
-        let pages = lines.find_map(|line| line.strip_prefix("nr_dirty_background_threshold "))?;
-        Some(pages.parse::<u64>().ok()? * rustix::param::page_size() as u64)
-    };
-    let of_device = || {
-        let device = folder.metadata().ok()?.dev() as _;
-        let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
-        // This is where writers are paused. By default, the kernel begins to write at half of it.
-        Some(
-            read(&format!("/sys/class/bdi/{major}:{minor}/max_bytes"))?
-                .trim()
-                .parse::<u64>()
-                .ok()?
-                / 2,
-        )
-    };
-    let of_container = super::memory_limit().map(|limit| limit as u64 / 10);
-    [of_machine(), of_device(), of_container].into_iter().flatten().min()
-}
+use std::os::unix::fs::FileExt;
 
 /// Size of the reads that fill the page cache, and Linux's default size of a readahead.
 const CHUNK: usize = 128 * 1024;
