@@ -251,9 +251,10 @@ impl<F: Clone> Backlog<F> {
     pub fn written(&mut self, bytes: u64, now: Instant) {
         let time = self.latency.end_wait(now);
         let wait_before = std::mem::replace(&mut self.last_wait, time);
-        let has_run_dry =
-            self.bytes_in(wait_before, now) > 3 * self.step_bytes(now) && 4 * self.bytes_in(time, now) < bytes;
-        if has_run_dry {
+        let previous_was_late = self.bytes_in(wait_before, now) > 3 * self.step_bytes(now);
+        // Without this, the disk may have been busy with a flush, which longer steps would only delay.
+        let was_done_meanwhile = 4 * self.bytes_in(time, now) < bytes;
+        if previous_was_late && was_done_meanwhile {
             self.long_steps_until = now + DRY_MEMORY;
         }
         // Steps of old bytes are too small and too rare to tell the rate. During a suspension, the kernel may have

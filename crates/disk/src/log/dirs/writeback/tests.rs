@@ -366,6 +366,18 @@ fn a_disk_whose_replies_are_sometimes_late_is_kept_busy() {
 }
 
 #[test]
+fn a_flush_that_delays_a_step_does_not_lead_to_long_steps() {
+    let mut world = World::new(SMALL_VOLUME).with("flood", 100, 16_000, FLOOD);
+    world.run(10);
+    let usual = world.backlog.step_bytes(world.now);
+    for _ in 0..5 {
+        world.enqueue(5 * MB);
+        world.run(2);
+        assert!(world.backlog.step_bytes(world.now) < 2 * usual);
+    }
+}
+
+#[test]
 fn a_light_load_does_not_prolong_a_saturation() {
     let mut world = World::new(SMALL_VOLUME)
         .with("flood", 9, MB, FLOOD)
