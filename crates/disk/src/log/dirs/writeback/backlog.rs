@@ -42,8 +42,9 @@ const MAX_AGE: Duration = Duration::from_secs(5);
 const MIN_STEP_TIME: Duration = Duration::from_millis(25);
 /// A disk has *run dry* if it delayed one reply for so long that it finished both steps meanwhile. Probes rarely meet
 /// such delays. For `DRY_MEMORY` afterwards, steps are this long, so that the disk has work during the next delay.
-const STEP_TIME_AFTER_DRY: Duration = Duration::from_millis(125);
-const DRY_MEMORY: Duration = Duration::from_secs(5);
+/// The I/O limit of a cgroup looks the same, so these steps must still be short enough for an election's fsyncs.
+const STEP_TIME_AFTER_DRY: Duration = Duration::from_millis(75);
+const DRY_MEMORY: Duration = Duration::from_secs(15);
 /// With this, the broker's steps are over 90 % of the disk's queue, whatever other programs add to it. The disk then
 /// spends about as much of its time on them as it would with the kernel's own writeback.
 const LATENCIES_PER_STEP: u32 = 8;

@@ -5,13 +5,14 @@
 
 use super::MAX_HOLD;
 use ottla_system::Instant;
+use std::collections::VecDeque;
 use std::time::Duration;
 
 /// A probe that takes longer is *slow*. Keeping such a disk busy would take a queue of more than a second, so
 /// throttling could not protect an fsync.
 const MAX_LATENCY: Duration = Duration::from_millis(60);
-/// The estimate may rise to twice this at once.
-const USUAL_LATENCY: Duration = Duration::from_millis(2);
+/// These span at least four seconds, so one of them is likely to fall between the broker's own flushes.
+const REMEMBERED_PROBES: usize = 16;
 /// No step is in flight during a probe, so probes are this many latencies apart.
 const LATENCIES_PER_PROBE: u32 = 50;
 const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(250);
@@ -32,7 +33,7 @@ pub enum Responsiveness {
 
 pub struct Latency {
     /// The durations of the last probes, beginning with the latest.
-    probes: [Duration; 3],
+    probes: VecDeque<Duration>,
     estimate: Duration,
     next_probe: Instant,
     /// Whether the broker waits for a step or a probe, and since when that is so.
@@ -45,7 +46,7 @@ pub struct Latency {
 impl Latency {
     pub fn new(now: Instant) -> Latency {
         Latency {
-            probes: Default::default(),
+            probes: VecDeque::new(),
             estimate: Duration::ZERO,
             next_probe: now,
             is_waiting: false,
@@ -69,16 +70,16 @@ impl Latency {
 
     /// Returns the latency from which the size of a step is derived.
     ///
-    /// It follows `median`, but on a saturated disk it at most doubles with each probe. Otherwise a short disturbance
-    /// could sustain itself: long steps delay fsyncs, and those delay the next probes.
+    /// On a saturated disk, this is the shortest of the remembered probes, and otherwise the `median`. Many probes wait
+    /// behind fsyncs there, and that delay would sustain itself: longer steps delay the fsyncs, and so the next probes.
     pub fn estimate(&self) -> Duration {
         self.estimate
     }
 
-    /// Returns the median of the last probes. A single probe may meet an fsync of the broker, or a gap in another
-    /// program's writes.
+    /// Returns the median of the last three probes. A single probe may meet an fsync of the broker, or a gap in
+    /// another program's writes.
     pub fn median(&self) -> Duration {
-        let mut sorted = self.probes;
+        let mut sorted = [0, 1, 2].map(|age| self.probes.get(age).copied().unwrap_or_default());
         sorted.sort();
         sorted[1]
     }
@@ -107,14 +108,15 @@ impl Latency {
     /// Ends the wait for a probe. Delays in the broker, such as a wait for a thread, count because steps have them too.
     pub fn end_probe(&mut self, is_saturated: bool, now: Instant) {
         let duration = now - self.since;
-        self.probes = [duration, self.probes[0], self.probes[1]];
+        self.probes.truncate(REMEMBERED_PROBES - 1);
+        self.probes.push_front(duration);
         self.estimate = if is_saturated {
-            self.median().min(2 * self.estimate.max(USUAL_LATENCY))
+            self.probes.iter().copied().min().unwrap_or(duration)
         } else {
             self.median()
         };
         // While the disk is slow or gets slower, it matters more to learn quickly whether it stays so.
-        let pause = if duration > MAX_LATENCY || self.estimate < self.median() {
+        let pause = if duration > MAX_LATENCY || self.median() > 2 * self.estimate {
             Duration::ZERO
         } else {
             duration.min(self.estimate) * LATENCIES_PER_PROBE

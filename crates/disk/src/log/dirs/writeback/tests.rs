@@ -378,6 +378,21 @@ fn a_flush_that_delays_a_step_does_not_lead_to_long_steps() {
 }
 
 #[test]
+fn frequent_flushes_do_not_raise_the_backlog_beyond_what_an_fsync_can_wait_for() {
+    let mut world = World::new(SMALL_VOLUME).with("flood", 100, 16_000, FLOOD);
+    world.run(20);
+    for _ in 0..20 {
+        // Like a group of recovery points, and the pause after it.
+        for other_write in [MB, 0] {
+            world.disk = SMALL_VOLUME.with_other_write(other_write);
+            world.run(1);
+            let seconds = world.largest_backlog as f64 / SMALL_VOLUME.bytes_per_second as f64;
+            assert!(seconds < 1.5, "{seconds}");
+        }
+    }
+}
+
+#[test]
 fn a_light_load_does_not_prolong_a_saturation() {
     let mut world = World::new(SMALL_VOLUME)
         .with("flood", 9, MB, FLOOD)
