@@ -11,7 +11,7 @@ use std::time::Duration;
 /// A probe that takes longer is *slow*. Keeping such a disk busy would take a queue of more than a second, so
 /// throttling could not protect an fsync.
 const MAX_LATENCY: Duration = Duration::from_millis(60);
-/// These span at least four seconds, so one of them is likely to fall between the broker's own flushes.
+/// These span at least four seconds, so some of them are likely to fall between the broker's own flushes.
 const REMEMBERED_PROBES: usize = 16;
 /// No step is in flight during a probe, so probes are this many latencies apart.
 const LATENCIES_PER_PROBE: u32 = 50;
@@ -70,8 +70,8 @@ impl Latency {
 
     /// Returns the latency from which the size of a step is derived.
     ///
-    /// On a saturated disk, this is the shortest of the remembered probes, and otherwise the `median`. Many probes wait
-    /// behind fsyncs there, and that delay would sustain itself: longer steps delay the fsyncs, and so the next probes.
+    /// This is the `median`, or a `short_probe` on a saturated disk. Many probes wait behind fsyncs there, and that
+    /// delay would sustain itself: longer steps delay the fsyncs, and those delay the next probes.
     pub fn estimate(&self) -> Duration {
         self.estimate
     }
@@ -82,6 +82,13 @@ impl Latency {
         let mut sorted = [0, 1, 2].map(|age| self.probes.get(age).copied().unwrap_or_default());
         sorted.sort();
         sorted[1]
+    }
+
+    /// Skips the shortest eighth of the remembered probes, which may have met gaps in another program's writes.
+    fn short_probe(&self) -> Duration {
+        let mut sorted = Vec::from(self.probes.clone());
+        sorted.sort();
+        sorted.get(sorted.len() / 8).copied().unwrap_or_default()
     }
 
     pub fn is_probe_due(&self, now: Instant) -> bool {
@@ -111,7 +118,7 @@ impl Latency {
         self.probes.truncate(REMEMBERED_PROBES - 1);
         self.probes.push_front(duration);
         self.estimate = if is_saturated {
-            self.probes.iter().copied().min().unwrap_or(duration)
+            self.short_probe()
         } else {
             self.median()
         };

@@ -393,6 +393,21 @@ fn frequent_flushes_do_not_raise_the_backlog_beyond_what_an_fsync_can_wait_for()
 }
 
 #[test]
+fn a_gap_in_the_writes_of_another_program_does_not_shorten_the_steps() {
+    let shared = || CLOUD_VOLUME.with_other_write(4 * MB);
+    let mut world = World::new(shared()).with("flood", 10, MB, FLOOD);
+    world.run(40);
+    let usual = world.backlog.step_bytes(world.now);
+    world.disk = CLOUD_VOLUME;
+    while !matches!(world.awaited, Some((Awaited::Probe, _))) {
+        world.tick();
+    }
+    world.disk = shared();
+    world.run(1);
+    assert!(world.backlog.step_bytes(world.now) > usual / 2);
+}
+
+#[test]
 fn a_light_load_does_not_prolong_a_saturation() {
     let mut world = World::new(SMALL_VOLUME)
         .with("flood", 9, MB, FLOOD)
