@@ -253,7 +253,7 @@ impl<F: Clone> Backlog<F> {
         let time = self.latency.end_wait(now);
         let wait_before = std::mem::replace(&mut self.last_wait, time);
         let previous_was_late = self.bytes_in(wait_before, now) > 3 * self.step_bytes(now);
-        // Without this, the disk may have been busy with a flush, which longer steps would only delay.
+        // A step is also late if the disk is busy with a flush. Longer steps help only if the disk was idle.
         let was_done_meanwhile = 4 * self.bytes_in(time, now) < bytes;
         if previous_was_late && was_done_meanwhile {
             self.long_steps_until = now + DRY_MEMORY;

@@ -11,7 +11,7 @@ use std::time::Duration;
 /// A probe that takes longer is *slow*. Keeping such a disk busy would take a queue of more than a second, so
 /// throttling could not protect an fsync.
 const MAX_LATENCY: Duration = Duration::from_millis(60);
-/// These span at least four seconds, so some of them are likely to fall between the broker's own flushes.
+/// This many probes cover about four seconds or more, so some of them are likely to run while no flush is in progress.
 const REMEMBERED_PROBES: usize = 16;
 /// No step is in flight during a probe, so probes are this many latencies apart.
 const LATENCIES_PER_PROBE: u32 = 50;
