@@ -22,7 +22,7 @@
 //! | `Slow` | Is *suspended*, so that only the kernel limits the writers. |
 //!
 //! There is one exception. A backlog above the kernel's threshold makes any disk slow, and only throttling cures that.
-//! So such a backlog causes no suspension, and is throttled as soon as an earlier suspension has expired.
+//! So the broker makes an *attempt*: it throttles regardless, and judges the disk anew once the backlog has shrunk.
 
 use super::KIB;
 use super::fair_queue::FairQueue;
@@ -71,10 +71,9 @@ const PROMPT_TIME: Duration = Duration::from_secs(2);
 /// How often a saturated disk without work makes room again, because writers may not have used their turn.
 const IDLE_INTERVAL: Duration = Duration::from_millis(5);
 const PERIOD: Duration = Duration::from_secs(2);
-/// A flood that is not throttled makes the disk slow by itself, so only a new attempt can tell whether throttling helps
-/// again. An attempt may slow producers for a few latencies, so it must be rare in comparison.
-const MIN_SUSPENSION: Duration = Duration::from_secs(30);
-const LATENCIES_PER_SUSPENSION: u32 = 20;
+/// On a disk that really is slow, an attempt holds producers for a few latencies. So attempts are this far apart.
+const MIN_ATTEMPT_INTERVAL: Duration = Duration::from_secs(30);
+const LATENCIES_PER_ATTEMPT: u32 = 20;
 
 /// What to do next.
 pub enum Next<F> {
@@ -114,8 +113,9 @@ pub struct Backlog<F> {
     state: State,
     /// See `PROMPT_TIME`.
     prompt_until: Instant,
-    /// No writer is held before this time.
-    suspended_until: Instant,
+    is_suspended: bool,
+    /// The earliest time for another attempt.
+    next_attempt: Instant,
 }
 
 struct Unwritten<F> {
@@ -153,7 +153,8 @@ impl<F: Clone> Backlog<F> {
             long_steps_until: now,
             state: State::Collecting,
             prompt_until: now,
-            suspended_until: now,
+            is_suspended: false,
+            next_attempt: now,
         }
     }
 
@@ -180,13 +181,8 @@ impl<F: Clone> Backlog<F> {
             State::Collecting | State::Writing { .. } => 2 * unit,
             State::Saturated(_) => u64::MAX,
         };
-        if self.bytes > limit && self.may_begin_throttling(now) {
-            self.state = State::Saturated(Box::new(Saturated {
-                writers: FairQueue::default(),
-                period: Period::new(now),
-                last_limit: now,
-                summary: None,
-            }));
+        if self.bytes > limit && self.is_quick(now) {
+            self.begin_saturation(now);
         }
         was_empty || self.is_due(now)
     }
@@ -199,7 +195,8 @@ impl<F: Clone> Backlog<F> {
         bytes: u64,
         now: Instant,
     ) -> Option<oneshot::Receiver<()>> {
-        let lead = 2 * self.step_bytes(now);
+        // The steps of a slow disk are so long that an attempt would hold nobody.
+        let lead = (2 * self.step_bytes(now)).min(self.bytes_per_second(now));
         let saturated = self.saturated()?;
         saturated.period.count(topic, writer, bytes);
         let turn = saturated.writers.admit(topic, writer, bytes, lead)?;
@@ -260,7 +257,7 @@ impl<F: Clone> Backlog<F> {
         }
         // Steps of old bytes are too small and too rare to tell the rate. During a suspension, the kernel may have
         // written the bytes already.
-        if !matches!(self.state, State::Collecting) && !self.is_suspended(now) {
+        if !matches!(self.state, State::Collecting) && !self.is_suspended {
             self.rate.add(bytes, time, now);
         }
         if let Some(saturated) = self.saturated() {
@@ -275,33 +272,27 @@ impl<F: Clone> Backlog<F> {
     }
 
     fn update_suspension(&mut self, now: Instant) {
-        if self.exceeds_kernel_threshold() {
-            self.latency.forget_slow_time();
+        if self.bytes() > self.max_dirty_bytes && (self.is_saturated() || now >= self.next_attempt) {
+            self.latency.discount_slow_probes();
+            self.next_attempt = now + MIN_ATTEMPT_INTERVAL.max(self.latency.median() * LATENCIES_PER_ATTEMPT);
+            self.begin_saturation(now);
         }
         match self.latency.responsiveness(now) {
-            Responsiveness::Quick => self.suspended_until = now,
+            Responsiveness::Quick => self.is_suspended = false,
             Responsiveness::Uncertain => {}
             Responsiveness::Slow => {
-                self.suspended_until = now + MIN_SUSPENSION.max(self.latency.median() * LATENCIES_PER_SUSPENSION);
+                self.is_suspended = true;
                 self.end_saturation();
             }
         }
-    }
-
-    fn may_begin_throttling(&self, now: Instant) -> bool {
-        self.is_quick(now) || (self.exceeds_kernel_threshold() && !self.is_suspended(now))
     }
 
     fn is_quick(&self, now: Instant) -> bool {
         self.latency.responsiveness(now) == Responsiveness::Quick
     }
 
-    fn exceeds_kernel_threshold(&self) -> bool {
-        self.bytes > self.max_dirty_bytes
-    }
-
-    pub fn is_suspended(&self, now: Instant) -> bool {
-        now < self.suspended_until
+    pub fn is_suspended(&self) -> bool {
+        self.is_suspended
     }
 
     /// Returns true if the disk is slow to respond, and the steps do not keep up with the writers.
@@ -326,6 +317,18 @@ impl<F: Clone> Backlog<F> {
         saturated.writers.end_period(period);
         if now - saturated.last_limit >= CALM_TIME {
             self.end_saturation();
+        }
+    }
+
+    fn begin_saturation(&mut self, now: Instant) {
+        self.is_suspended = false;
+        if !self.is_saturated() {
+            self.state = State::Saturated(Box::new(Saturated {
+                writers: FairQueue::default(),
+                period: Period::new(now),
+                last_limit: now,
+                summary: None,
+            }));
         }
     }
 

@@ -34,6 +34,8 @@ pub enum Responsiveness {
 pub struct Latency {
     /// The durations of the last probes, beginning with the latest.
     probes: VecDeque<Duration>,
+    /// How many of the latest probes were slow, without those that were discounted.
+    slow_probes_in_a_row: u32,
     estimate: Duration,
     next_probe: Instant,
     /// Whether the broker waits for a step or a probe, and since when that is so.
@@ -47,6 +49,7 @@ impl Latency {
     pub fn new(now: Instant) -> Latency {
         Latency {
             probes: VecDeque::new(),
+            slow_probes_in_a_row: 0,
             estimate: Duration::ZERO,
             next_probe: now,
             is_waiting: false,
@@ -60,7 +63,7 @@ impl Latency {
         if self.is_waiting && now - self.since > MAX_HOLD {
             return Responsiveness::Slow;
         }
-        match self.slow_probes_in_a_row() {
+        match self.slow_probes_in_a_row {
             0 if self.slow_time(now) <= MAX_QUICK_TIME => Responsiveness::Quick,
             // A single probe may take seconds if the kernel has just sent the broker's whole backlog to the disk.
             2.. if self.slow_time(now) >= MAX_SLOW_TIME => Responsiveness::Slow,
@@ -103,7 +106,7 @@ impl Latency {
     /// Returns the duration of the wait.
     pub fn end_wait(&mut self, now: Instant) -> Duration {
         let wait = now - self.since;
-        self.slow_time = if self.slow_probes_in_a_row() > 0 {
+        self.slow_time = if self.slow_probes_in_a_row > 0 {
             MAX_SLOW_TIME.min(self.slow_time + wait)
         } else {
             self.slow_time.saturating_sub(wait)
@@ -117,6 +120,11 @@ impl Latency {
         let duration = now - self.since;
         self.probes.truncate(REMEMBERED_PROBES - 1);
         self.probes.push_front(duration);
+        self.slow_probes_in_a_row = if duration > MAX_LATENCY {
+            self.slow_probes_in_a_row.saturating_add(1)
+        } else {
+            0
+        };
         self.estimate = if is_saturated {
             self.short_probe()
         } else {
@@ -132,13 +140,10 @@ impl Latency {
         self.end_wait(now);
     }
 
-    /// Call this if the broker itself has made the disk slow.
-    pub fn forget_slow_time(&mut self) {
+    /// Call this if the broker itself may have made the disk slow. It takes a new probe to show that it is `Slow`.
+    pub fn discount_slow_probes(&mut self) {
+        self.slow_probes_in_a_row = self.slow_probes_in_a_row.min(1);
         self.slow_time = Duration::ZERO;
-    }
-
-    fn slow_probes_in_a_row(&self) -> usize {
-        self.probes.iter().take_while(|probe| **probe > MAX_LATENCY).count()
     }
 
     /// A leaky bucket: it fills while the broker waits after a slow probe, up to `MAX_SLOW_TIME`, and drains at all

@@ -99,7 +99,7 @@ impl Writeback {
 
     /// Whether writers are left to the kernel, because the disk is slow to respond even without their bytes.
     pub fn is_suspended(&self) -> bool {
-        self.backlog.lock().is_suspended(Instant::now())
+        self.backlog.lock().is_suspended()
     }
 
     /// Returns true if a flush would add a large backlog to a queue that is long already.

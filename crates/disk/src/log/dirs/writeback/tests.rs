@@ -5,7 +5,7 @@ use super::backlog::{Backlog, Next};
 use super::usage::Writer;
 use ottla_system::Instant;
 use ottla_types::protocol::principal::Principal;
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,12 +71,24 @@ struct Producer {
     waits: u64,
 }
 
+struct Log {
+    size: u64,
+    unreported: Unreported,
+    /// How much of the log was sent to the disk, and when the last of those writes ends.
+    sent: u64,
+    written_at: Instant,
+}
+
 struct World {
-    backlog: Backlog<()>,
+    backlog: Backlog<usize>,
     disk: Disk,
     producers: Vec<Producer>,
-    /// The size of each log, and what it has not reported.
-    logs: HashMap<usize, (u64, Unreported)>,
+    logs: BTreeMap<usize, Log>,
+    /// The bytes of all logs that were not sent to the disk.
+    dirty_bytes: u64,
+    /// If set, the kernel writes all dirty bytes at its threshold, and pauses every producer at 1.5 times that.
+    has_kernel: bool,
+    kernel_pauses: Duration,
     began: Instant,
     now: Instant,
     /// When the disk's queue is empty, and when the write of the other program ends.
@@ -105,7 +117,10 @@ impl World {
             backlog,
             disk,
             producers: Vec::new(),
-            logs: HashMap::new(),
+            logs: BTreeMap::new(),
+            dirty_bytes: 0,
+            has_kernel: false,
+            kernel_pauses: Duration::ZERO,
             began: now,
             now,
             idle_at: now,
@@ -146,6 +161,11 @@ impl World {
         self
     }
 
+    fn with_kernel(mut self, threshold: u64) -> World {
+        (self.has_kernel, self.backlog.max_dirty_bytes) = (true, threshold);
+        self
+    }
+
     /// The client id and the percentage in the report of a saturated disk.
     fn blamed(&self) -> Option<(Option<&str>, u8)> {
         let saturation = self.backlog.saturation()?;
@@ -154,7 +174,7 @@ impl World {
 
     /// Returns the MB per second of each producer. The other counts begin anew, too.
     fn run(&mut self, seconds: u64) -> Vec<f64> {
-        (self.operations, self.largest_backlog) = (0, 0);
+        (self.operations, self.largest_backlog, self.kernel_pauses) = (0, 0, Duration::ZERO);
         self.producers.iter_mut().for_each(|producer| producer.waits = 0);
         let before = Vec::from_iter(self.producers.iter().map(|producer| producer.written));
         (0..seconds * 1000).for_each(|_| self.tick());
@@ -164,7 +184,15 @@ impl World {
 
     fn tick(&mut self) {
         self.now += TICK;
-        (0..self.producers.len()).for_each(|index| self.produce(index));
+        let queued_bytes = (self.idle_at - self.now).as_secs_f64() * self.disk.bytes_per_second as f64;
+        if self.has_kernel && self.dirty_bytes + queued_bytes as u64 > self.backlog.max_dirty_bytes / 2 * 3 {
+            self.kernel_pauses += TICK;
+        } else {
+            (0..self.producers.len()).for_each(|index| self.produce(index));
+        }
+        if self.has_kernel && self.dirty_bytes > self.backlog.max_dirty_bytes {
+            self.sync();
+        }
         self.largest_backlog = self.largest_backlog.max(self.backlog.bytes());
         if self.disk.other_write > 0 && self.other_write_end <= self.now {
             self.other_write_end = self.enqueue(self.disk.other_write);
@@ -179,9 +207,9 @@ impl World {
             self.awaited = Some(match self.backlog.next(self.now) {
                 Next::Write { start, finish } => {
                     let finished = (!finish.is_empty()).then(|| self.steps.pop_front().unwrap());
-                    let sizes = Vec::from_iter(start.iter().map(|(_, range)| range.end - range.start));
-                    if let Some(end) = sizes.iter().map(|bytes| self.enqueue(*bytes)).max() {
-                        self.steps.push_back((sizes.iter().sum(), end));
+                    let bytes = start.iter().map(|(_, range)| range.end - range.start).sum();
+                    if let Some(end) = start.iter().map(|(id, range)| self.send(*id, range.end)).max() {
+                        self.steps.push_back((bytes, end));
                     }
                     let (bytes, end) = finished.unwrap_or((0, self.now));
                     (Awaited::Step { bytes }, end)
@@ -190,6 +218,25 @@ impl World {
                 Next::Wait(_) => return,
             });
         }
+    }
+
+    /// Sends all dirty bytes to the disk at once.
+    fn sync(&mut self) {
+        for (id, size) in Vec::from_iter(self.logs.iter().map(|(id, log)| (*id, log.size))) {
+            self.send(id, size);
+        }
+    }
+
+    /// Sends a log to the disk up to this position, unless that was done before. Returns when it is written.
+    fn send(&mut self, id: usize, end: u64) -> Instant {
+        let bytes = end.saturating_sub(self.logs[&id].sent);
+        if bytes > 0 {
+            self.dirty_bytes -= bytes;
+            let written_at = self.enqueue(bytes);
+            let log = self.logs.get_mut(&id).unwrap();
+            (log.sent, log.written_at) = (end, written_at);
+        }
+        self.logs[&id].written_at
     }
 
     /// Returns when this write ends.
@@ -209,13 +256,19 @@ impl World {
         while producer.due >= producer.batch && producer.written < until && !producer.turn.as_mut().is_some_and(is_held)
         {
             let id = index << 20 | (producer.written / producer.batch % producer.partitions) as usize;
-            let (size, unreported) = self.logs.entry(id).or_default();
-            *size += producer.batch;
+            let log = self.logs.entry(id).or_insert_with(|| Log {
+                size: 0,
+                unreported: Unreported::default(),
+                sent: 0,
+                written_at: self.now,
+            });
+            log.size += producer.batch;
+            self.dirty_bytes += producer.batch;
             producer.due -= producer.batch;
             producer.written += producer.batch;
             let date = (self.now - self.began).as_millis() as i64;
-            if let Some(bytes) = unreported.add(producer.batch, date) {
-                self.backlog.add(id, (), *size - bytes..*size, self.now);
+            if let Some(bytes) = log.unreported.add(producer.batch, date) {
+                self.backlog.add(id, id, log.size - bytes..log.size, self.now);
             }
             let topic = &producer.topics[(producer.written / producer.batch) as usize % producer.topics.len()];
             let principal = Principal::anonymous();
@@ -562,6 +615,10 @@ fn throttling_is_suspended_while_another_program_fills_the_queue() {
     assert!(world.backlog.is_saturated() && !world.backlog.is_behind(world.now));
     world.disk = CLOUD_VOLUME.with_other_write(16 * MB);
     world.run(5);
+    world.run(5);
+    assert_eq!(world.producers[0].waits, 0);
+    // The backlog passes the kernel's threshold, and the attempt to throttle fails.
+    world.run(10);
     world.run(20);
     assert_eq!(world.producers[0].waits, 0);
     assert!(world.backlog.is_behind(world.now));
@@ -580,6 +637,57 @@ fn one_long_queue_does_not_suspend_throttling() {
         world.enqueue(120 * MB);
         world.run(6);
         assert!(world.largest_backlog < 60 * MB, "{ticks}: {}", world.largest_backlog);
+    }
+}
+
+#[test]
+fn a_sync_at_the_start_of_a_flood_does_not_leave_the_disk_to_the_kernel() {
+    for (rate, ticks) in [50, 70, 200]
+        .into_iter()
+        .flat_map(|rate| (1..12).map(move |n| (rate, 250 * n)))
+    {
+        let mut world = World::new(SMALL_VOLUME)
+            .with_kernel(128 * MB)
+            .with("flood", 100, MB, rate * MB);
+        (0..ticks).for_each(|_| world.tick());
+        for _ in 0..3 {
+            world.sync();
+            (0..1_500).for_each(|_| world.tick());
+        }
+        world.run(15);
+        let (pauses, backlog) = (world.kernel_pauses, world.backlog.bytes());
+        assert!(
+            pauses < Duration::from_secs(1) && backlog < 40 * MB,
+            "{rate}, {ticks}: {pauses:?}, {backlog}"
+        );
+    }
+}
+
+#[test]
+fn throttling_resumes_although_the_flood_itself_keeps_the_disk_slow() {
+    for seconds in [5, 20, 45] {
+        let mut world = World::new(SMALL_VOLUME)
+            .with_kernel(128 * MB)
+            .with("flood", 100, MB, 70 * MB);
+        world.run(20);
+        world.disk = SMALL_VOLUME.with_other_write(16 * MB);
+        world.run(seconds);
+        world.disk = SMALL_VOLUME;
+        world.run(120);
+        world.run(10);
+        assert!(world.largest_backlog < 40 * MB, "{seconds}: {}", world.largest_backlog);
+    }
+}
+
+#[test]
+fn attempts_to_throttle_cost_a_flood_little_on_a_disk_that_is_far_away() {
+    for latency in [80, 120, 300] {
+        let mut world = World::new(CLOUD_VOLUME.with_latency(latency))
+            .with_kernel(128 * MB)
+            .with("flood", 6, MB, FLOOD);
+        world.run(10);
+        let rate = world.run(90)[0];
+        assert!(rate > 112.0, "{latency}: {rate}");
     }
 }
 
