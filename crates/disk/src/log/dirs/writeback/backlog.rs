@@ -30,6 +30,7 @@ use super::latency::{Latency, Responsiveness};
 use super::rate::Rate;
 use super::usage::{Period, Saturation, Writer};
 use ottla_system::Instant;
+use ottla_types::Backoff;
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
@@ -71,9 +72,8 @@ const PROMPT_TIME: Duration = Duration::from_secs(2);
 /// How often a saturated disk without work makes room again, because writers may not have used their turn.
 const IDLE_INTERVAL: Duration = Duration::from_millis(5);
 const PERIOD: Duration = Duration::from_secs(2);
-/// On a disk that really is slow, an attempt holds producers for a few latencies. So attempts are this far apart.
-const MIN_ATTEMPT_INTERVAL: Duration = Duration::from_secs(30);
-const LATENCIES_PER_ATTEMPT: u32 = 20;
+/// On a disk that really is slow, an attempt holds a flood for seconds. So attempts get rarer while they fail.
+const ATTEMPT_BACKOFF: Backoff = Backoff::from_millis(30_000, 240_000);
 
 /// What to do next.
 pub enum Next<F> {
@@ -114,7 +114,8 @@ pub struct Backlog<F> {
     /// See `PROMPT_TIME`.
     prompt_until: Instant,
     is_suspended: bool,
-    /// The earliest time for another attempt.
+    /// The number of attempts since the disk was last quick, and the earliest time for another one.
+    attempts: u32,
     next_attempt: Instant,
 }
 
@@ -154,6 +155,7 @@ impl<F: Clone> Backlog<F> {
             state: State::Collecting,
             prompt_until: now,
             is_suspended: false,
+            attempts: 0,
             next_attempt: now,
         }
     }
@@ -274,11 +276,12 @@ impl<F: Clone> Backlog<F> {
     fn update_suspension(&mut self, now: Instant) {
         if self.bytes() > self.max_dirty_bytes && (self.is_saturated() || now >= self.next_attempt) {
             self.latency.discount_slow_probes();
-            self.next_attempt = now + MIN_ATTEMPT_INTERVAL.max(self.latency.median() * LATENCIES_PER_ATTEMPT);
+            self.attempts += u32::from(!self.is_saturated());
+            self.next_attempt = now + ATTEMPT_BACKOFF.pause(self.attempts.saturating_sub(1));
             self.begin_saturation(now);
         }
         match self.latency.responsiveness(now) {
-            Responsiveness::Quick => self.is_suspended = false,
+            Responsiveness::Quick => (self.is_suspended, self.attempts, self.next_attempt) = (false, 0, now),
             Responsiveness::Uncertain => {}
             Responsiveness::Slow => {
                 self.is_suspended = true;

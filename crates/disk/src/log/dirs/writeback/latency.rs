@@ -81,7 +81,7 @@ impl Latency {
 
     /// Returns the median of the last three probes. A single probe may meet an fsync of the broker, or a gap in
     /// another program's writes.
-    pub fn median(&self) -> Duration {
+    fn median(&self) -> Duration {
         let mut sorted = [0, 1, 2].map(|age| self.probes.get(age).copied().unwrap_or_default());
         sorted.sort();
         sorted[1]

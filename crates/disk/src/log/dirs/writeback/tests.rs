@@ -692,6 +692,20 @@ fn attempts_to_throttle_cost_a_flood_little_on_a_disk_that_is_far_away() {
 }
 
 #[test]
+fn attempts_to_throttle_get_rare_while_the_disk_stays_slow() {
+    let mut world = World::new(CLOUD_VOLUME.with_other_write(16 * MB))
+        .with_kernel(128 * MB)
+        .with("flood", 6, MB, FLOOD);
+    world.run(300);
+    let is_throttled = |_: &u64| {
+        world.run(1);
+        world.backlog.is_saturated()
+    };
+    let seconds = (0..300).filter(is_throttled).count();
+    assert!((1..15).contains(&seconds), "{seconds}");
+}
+
+#[test]
 fn a_short_time_of_high_latency_does_not_lead_to_long_steps() {
     let mut world = World::new(SMALL_VOLUME).with("flood", 100, 100_000, FLOOD);
     world.run(10);
