@@ -5,17 +5,17 @@ use std::fs;
 use std::process::Output;
 
 const KEY: &str = "listener.name.sasl_plaintext.plain.sasl.jaas.config";
-/// Each word of the passwords contains this.
-const MARK: &str = "Zq";
+/// Each word of the passwords contains this. A shorter text would sometimes occur in the random ids of a broker's log.
+const MARK: &str = "Zqxj";
 /// Badly quoted passwords, as they are written after `password=`.
 const PASSWORDS: [&str; 7] = [
-    "Zq1 Zq2",
-    "Zq1;Zq2 required",
-    "Zq1=Zq2",
-    "\"Zq1\"Zq2\"Zq3\"",
-    "'Zq1 Zq2",
-    "\"Zq1\nZq2 Zq3\"",
-    "Zq1;}Zq2",
+    "Zqxj1 Zqxj2",
+    "Zqxj1;Zqxj2 required",
+    "Zqxj1=Zqxj2",
+    "\"Zqxj1\"Zqxj2\"Zqxj3\"",
+    "'Zqxj1 Zqxj2",
+    "\"Zqxj1\nZqxj2 Zqxj3\"",
+    "Zqxj1;}Zqxj2",
 ];
 
 fn logins() -> impl Iterator<Item = String> {
@@ -64,7 +64,7 @@ fn a_start_and_check_config_show_no_part_of_a_password() {
 #[test]
 fn a_line_break_in_a_password_is_named_as_the_cause() {
     let folder = TestFolder::make();
-    for password in ["Zq1\n", "Zq1\r\n", "Zq1\nZq2"] {
+    for password in ["Zqxj1\n", "Zqxj1\r\n", "Zqxj1\nZqxj2"] {
         let login = format!("a.PlainLoginModule required username=\"admin\" password=\"{password}\";");
         let start = users::broker(&folder.join("data")).set(KEY, &login);
         assert_refused(start.run(), "line break");
@@ -103,7 +103,7 @@ fn a_refused_change_shows_no_part_of_a_password_in_the_response_or_the_log() {
         command.unwrap()
     };
     logins().for_each(|login| assert_refused(change(&login), "JAAS"));
-    assert_refused(change("a.B required password=\n\"Zq1\";"), "Invalid character");
+    assert_refused(change("a.B required password=\n\"Zqxj1\";"), "Invalid character");
     let (_, said) = broker.stop();
     assert!(!said.contains(MARK), "{said}");
 }
