@@ -7,6 +7,7 @@ use crate::support::{TestFolder, tool};
 use ottla_embedded::Cluster;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, mpsc};
+use std::time::{Duration, Instant};
 
 fn leader(nodes: &Nodes) -> i32 {
     (1..=3).for_each(|node| nodes.until(node, |partition| partition.isr_nodes.len() == 3));
@@ -134,9 +135,17 @@ fn many_clients_that_start_at_once_with_a_large_schema_all_get_its_id() {
     let folder = TestFolder::make();
     let (_broker, rest) = start(Start::on(folder.path()));
     let large = json!({"schema": format!("\"int\"{}", " ".repeat(300_000))});
+    let register = || {
+        let began = Instant::now();
+        let (status, body) = rest.send("POST /subjects/s/versions", &large).unwrap();
+        // On a slow machine, a request can reach the time limit of the registry's queue. Clients then try again.
+        let has_timed_out = status == 429 && began.elapsed() >= Duration::from_secs(15);
+        assert!(status == 200 || has_timed_out, "{body}");
+        body["id"].as_i64()
+    };
     std::thread::scope(|scope| {
         for _ in 0..60 {
-            scope.spawn(|| assert_eq!(rest.register("s", &large), 1));
+            scope.spawn(|| assert_eq!(eventually(register), 1));
         }
     });
 }
