@@ -72,7 +72,7 @@ const PROMPT_TIME: Duration = Duration::from_secs(2);
 /// How often a saturated disk without work makes room again, because writers may not have used their turn.
 const IDLE_INTERVAL: Duration = Duration::from_millis(5);
 const PERIOD: Duration = Duration::from_secs(2);
-/// On a disk that really is slow, an attempt holds a flood for seconds. So attempts get rarer while they fail.
+/// On a disk that really is slow, each attempt to throttle delays producers for seconds, so failed attempts back off.
 const ATTEMPT_BACKOFF: Backoff = Backoff::from_millis(30_000, 240_000);
 
 /// What to do next.
