@@ -24,6 +24,13 @@ pub(crate) const SOCKET_BUFFERS: [&str; 3] = [SOCKET_SEND_BUFFER, SOCKET_RECEIVE
 // Ottla's own keys that other modules name. `keys/own.rs` explains them.
 pub const HTTP_LISTENER: &str = "ottla.http.listener";
 pub const HTTP_CLIENT_LISTENER: &str = "ottla.http.client.listener.name";
+/// The only supported value of `authorizer.class.name`.
+pub const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+/// Its predecessors, which stored ACLs in ZooKeeper.
+pub const ZOOKEEPER_AUTHORIZERS: [&str; 2] = [
+    "kafka.security.authorizer.AclAuthorizer",
+    "kafka.security.auth.SimpleAclAuthorizer",
+];
 pub const HTTP_WRITES: &str = "ottla.http.writes";
 pub const HTTP_ALLOWED_HOSTS: &str = "ottla.http.allowed.hosts";
 pub const REMOTE_STORAGE_URL: &str = "ottla.remote.storage.url";
@@ -77,7 +84,7 @@ pub struct BrokerConfig {
     pub has_dynamic_advertised_listeners: bool,
     /// Whether the user has not asked for the HTTP listener. Then it takes a free port if its own is busy.
     pub is_http_implicit: bool,
-    /// Whether the data is deleted when the node stops.
+    /// Whether the data is deleted when the node or its local cluster stops. Such data is never flushed.
     pub is_temporary: bool,
     /// `listener.security.protocol.map`, including the entries that are implied for controller listeners.
     pub protocols: ProtocolMap,

@@ -1,6 +1,6 @@
 //! Checks that a node's values do not contradict each other, in Kafka's order and with its messages.
 
-use crate::broker::{BrokerConfig, RACK_AWARE_SELECTOR};
+use crate::broker::{BrokerConfig, RACK_AWARE_SELECTOR, STANDARD_AUTHORIZER, ZOOKEEPER_AUTHORIZERS};
 use crate::error::ConfigError;
 use crate::key::ValueType;
 use crate::verdict::Verdict;
@@ -316,14 +316,13 @@ fn connections(config: &BrokerConfig) -> Checked {
 
 /// Accepts only Kafka's standard authorizer, because other classes cannot be loaded.
 fn authorizer(class: &str) -> Checked {
-    match class {
-        "" | "org.apache.kafka.metadata.authorizer.StandardAuthorizer" => Ok(()),
-        _ => Err(ConfigError::value(
-            "authorizer.class.name",
-            class,
-            &format!("Class {class} could not be found."),
-        )),
-    }
+    let advice = match class {
+        "" | STANDARD_AUTHORIZER => return Ok(()),
+        _ if ZOOKEEPER_AUTHORIZERS.contains(&class) => "It was removed with ZooKeeper in Kafka 4.0. Its replacement is",
+        _ => "Ottla cannot load Java classes, and supports only",
+    };
+    let reason = format!("Class {class} could not be found. {advice} {STANDARD_AUTHORIZER}");
+    Err(ConfigError::value("authorizer.class.name", class, &reason))
 }
 
 /// A listener with a callback class of its own must be refused: without that class, it would accept clients that the

@@ -6,19 +6,13 @@
 //! successors.
 
 use ottla_config::Properties;
+use ottla_config::broker::{STANDARD_AUTHORIZER, ZOOKEEPER_AUTHORIZERS};
 
 /// Kafka's default for `log.dirs`.
 const LOGS: &str = "/tmp/kafka-logs";
 
 /// Prefixes of keys that only ZooKeeper, Confluent's statistics or an image's script used.
 const GONE: [&str; 3] = ["zookeeper.", "confluent.support.", "create.topics"];
-
-/// Authorizers that stored ACLs in ZooKeeper. Their replacement stores them in the metadata log.
-const AUTHORIZERS: [&str; 2] = [
-    "kafka.security.authorizer.AclAuthorizer",
-    "kafka.security.auth.SimpleAclAuthorizer",
-];
-const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
 /// Converts a configuration to KRaft. Also sets the default of `log.dirs` that Kafka has, and for a single node that of
 /// `listeners`. It is applied to every configuration in an image. Returns a warning if `zookeeper.connect` is dropped
@@ -40,9 +34,9 @@ pub fn convert_to_kraft(given: &mut Properties) -> Option<String> {
     }
     if let Some(class) = given
         .get_mut("authorizer.class.name")
-        .filter(|class| AUTHORIZERS.contains(&class.as_str()))
+        .filter(|class| ZOOKEEPER_AUTHORIZERS.contains(&class.as_str()))
     {
-        AUTHORIZER.clone_into(class);
+        STANDARD_AUTHORIZER.clone_into(class);
     }
     address(
         given,
