@@ -1,6 +1,6 @@
 //! The threads of one node. Several nodes can run in one process: each has its own runtimes, and ends alone.
 
-use crate::{Lane, workers};
+use crate::{Fsync, Lane, workers};
 use std::cell::OnceCell;
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -40,6 +40,7 @@ pub(super) struct Shared {
     /// Number of threads that are in `may_take_long`.
     pub handed_off: AtomicUsize,
     logins: OnceLock<Arc<Semaphore>>,
+    fsync: Fsync,
 }
 
 #[derive(Default)]
@@ -56,7 +57,10 @@ struct State {
 impl NodeThreads {
     /// Runs `main` on a new thread, and the tasks that it starts on this many others.
     pub fn start(workers: usize, main: impl Future<Output = ()> + Send + 'static) -> io::Result<NodeThreads> {
-        let shared = Arc::<Shared>::default();
+        let shared = Arc::new(Shared {
+            fsync: Fsync::current(),
+            ..Shared::default()
+        });
         let (end, ended) = watch::channel(());
         // The new thread builds the runtime, because the caller may be a task, which must not drop one.
         let (built, building) = std::sync::mpsc::channel();
@@ -174,6 +178,7 @@ impl Shared {
 
     pub fn adopt_thread(self: &Arc<Self>) {
         NODE.with(|node| drop(node.set(self.clone())));
+        self.fsync.set_for_thread();
     }
 
     fn run(&self, runtime: Runtime, main: std::pin::Pin<Box<dyn Future<Output = ()> + Send>>) {

@@ -1,7 +1,7 @@
 //! The real operating system. `simulated/machine.rs` has the same functions for a simulation.
 
 use crate::node_threads::Shared;
-use crate::{Container, Lane, Next, SocketOptions, finish, workers};
+use crate::{Container, Fsync, Lane, Next, SocketOptions, finish, workers};
 use std::fs::File;
 use std::io;
 use std::io::IoSlice;
@@ -132,10 +132,11 @@ fn run_in_place(act: &mut dyn FnMut()) {
 
 /// Runs the same function on up to this many threads, and returns when all have finished.
 pub fn side_by_side(threads: usize, act: impl Fn() + Sync) {
+    let fsync = Fsync::current();
     thread::scope(|scope| {
         for _ in 1..threads {
             // If the process may have no more threads, the others do the work.
-            let _ = thread::Builder::new().spawn_scoped(scope, &act);
+            let _ = thread::Builder::new().spawn_scoped(scope, || fsync.during(&act));
         }
         act();
     });
@@ -163,7 +164,9 @@ impl Worker {
     /// Starts a thread with this name. The first step runs at once.
     pub fn start(name: &str, step: impl FnMut() -> Next + Send + 'static) -> io::Result<Worker> {
         let (end, ended) = watch::channel(false);
+        let fsync = Fsync::current();
         let work = move || {
+            fsync.set_for_thread();
             // Dropped when the thread ends, even after a panic, and after everything that `step` owns.
             let _end = end;
             let mut step = step;
@@ -328,27 +331,36 @@ pub fn write_parts(stream: &TcpStream, parts: &[IoSlice<'_>]) -> io::Result<usiz
 pub fn sync_data(file: &File) -> io::Result<()> {
     #[cfg(schedules)]
     super::scheduled::take_flush_error()?;
-    file.sync_data().inspect_err(|_| forget_cached(file))
+    flush(file, File::sync_data)
 }
 
 /// Flushes a file or directory to disk.
 pub fn sync_all(file: &File) -> io::Result<()> {
-    file.sync_all().inspect_err(|_| forget_cached(file))
+    flush(file, File::sync_all)
+}
+
+fn flush(file: &File, call: impl FnOnce(&File) -> io::Result<()>) -> io::Result<()> {
+    match Fsync::current() {
+        Fsync::On => call(file).inspect_err(|_| forget_cached(file)),
+        Fsync::Off => Ok(()),
+    }
 }
 
 /// Lets the disk begin with what `finish_writeback` waits for.
 pub fn start_writeback(file: &File, range: Range<u64>) {
-    // `finish_writeback` meets the same error.
-    let _ = sync_range(file, range, false);
+    if Fsync::current() == Fsync::On {
+        // `finish_writeback` meets the same error.
+        let _ = sync_range(file, range, false);
+    }
 }
 
 /// Waits until the disk has got a range of a file. Unlike a flush, this commits no journal and empties no cache of the
 /// disk, so it is cheap and makes nothing durable. An error counts as that of a flush: a later one would not report it.
 pub fn finish_writeback(file: &File, range: Range<u64>) -> io::Result<()> {
-    match sync_range(file, range, true) {
+    flush(file, |file| match sync_range(file, range, true) {
         Err(error) if error.kind() == io::ErrorKind::Unsupported => sync_data(file),
-        written => written.inspect_err(|_| forget_cached(file)),
-    }
+        written => written,
+    })
 }
 
 /// Writes one byte to a file, which is created if necessary, and waits until the disk has got it.

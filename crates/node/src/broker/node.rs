@@ -107,7 +107,7 @@ pub struct Node {
 impl Node {
     /// Begins the start, and returns at once.
     pub fn spawn(options: NodeOptions) -> Result<Node, NodeError> {
-        let workers = options.workers;
+        let (workers, fsync) = (options.workers, system::Fsync::for_data(options.config.is_temporary));
         system::check_threads(workers + OTHER_THREADS).map_err(|error| NodeError::System(error.to_string()))?;
         let (report, progress) = watch::channel(Progress::default());
         let stop = Arc::new(Notify::new());
@@ -123,7 +123,7 @@ impl Node {
             };
             report.send_modify(|progress| progress.result = Some(result.map_err(Arc::new)));
         };
-        let threads = NodeThreads::start(workers, main);
+        let threads = fsync.during(|| NodeThreads::start(workers, main));
         let threads = threads.map_err(|error| NodeError::System(format!("cannot start threads: {error}")))?;
         Ok(Node {
             threads,
