@@ -30,6 +30,7 @@ macro_rules! getters {
 
 getters! {
     audit_log_file: text = "ottla.audit.log.file";
+    rebalance_warning_ms: int = "ottla.group.rebalance.warning.ms";
     http_ui_enable: boolean = "ottla.http.ui.enable";
     log_level: text = "ottla.logging.level";
     log_requests: boolean = "ottla.logging.requests.enable";

@@ -9,6 +9,8 @@ keys! { OWN:
         "Whether a node with empty log directories formats them automatically. It contacts the controllers, and joins their cluster or forms a new one with them.";
     "ottla.fast.failover.enable" Boolean = "true", Any, Medium, ReadOnly,
         "Whether a controller fences a broker as soon as the broker's process exits.";
+    "ottla.group.rebalance.warning.ms" Int = "30000", AtLeast(1), Low, ReadOnly,
+        "How long a rebalance can take before the broker logs a warning that names the member it is waiting for.";
     "ottla.quorum.lost.voters" List = "", Any, Low, ReadOnly,
         "Directory ids of voters that are permanently lost. The only remaining voter then continues without them.";
     "ottla.http.listener" String = null, Any, High, ReadOnly,

@@ -26,8 +26,7 @@ use std::collections::BTreeMap;
 
 /// The members of a group are checked this long after one has made a step, so that many steps share one check.
 const CHECK_AFTER_MS: i64 = 20;
-/// A rebalance is reported as slow after this time, and then at the next interval.
-const SLOW_AFTER_MS: i64 = 30_000;
+/// A rebalance is reported as slow after `ottla.group.rebalance.warning.ms`, and then at this interval.
 const SLOW_INTERVAL_MS: i64 = 300_000;
 /// A group whose members keep timing out may never complete a rebalance, so their timeouts count as rebalances. Those
 /// within this time count once, because one outage can take many members.
@@ -127,7 +126,7 @@ impl Rebalances {
             let running = Running {
                 rebalance,
                 is_unchecked: false,
-                slow_at: now + SLOW_AFTER_MS,
+                slow_at: now + i64::from(context.world.config.rebalance_warning_ms()),
                 counted_at: now,
             };
             self.running.insert(group.clone(), running);

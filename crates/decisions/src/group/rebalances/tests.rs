@@ -231,7 +231,7 @@ fn the_history_ends_with_its_group_or_its_coordinator_and_loading_repeats_no_eve
         } else {
             driver.reload();
         }
-        driver.sleep(SLOW_AFTER_MS);
+        driver.sleep(30_000);
         assert_eq!((kept(&driver), driver.events.len()), (0, 0));
     }
 }
