@@ -15,6 +15,8 @@ use std::path::PathBuf;
 /// Name of the subcommand. Kafka's tool `kafka-cluster` has the same name; `cli::tool` tells the two apart.
 pub const NAME: &str = "cluster";
 
+const FIRST_PORT: u16 = 9092;
+
 const ABOUT: &str = "Run a local multi-broker cluster, to test what happens when a node fails";
 const MORE: &str = "Run a local multi-broker cluster, to test what happens when a node fails.
 
@@ -31,7 +33,7 @@ const EXAMPLES: &[Example] = &[
     ("Run five brokers and three controllers in memory", "ottla cluster --brokers 5 --controllers 3 --memory"),
 ];
 
-/// Declares the options of `ottla cluster`. The highest `--port` leaves room for the ports of all brokers.
+/// Declares the options of `ottla cluster`.
 pub fn command() -> Command {
     let number =
         |name: &'static str, default: &'static str| Arg::new(name).long(name).value_name("N").default_value(default);
@@ -50,9 +52,17 @@ pub fn command() -> Command {
                 .help("Number of controllers, with node ids from 100. Three controllers tolerate one failure"),
         )
         .arg(
-            number("port", "9092")
-                .value_parser(clap::value_parser!(u16).range(..=i64::from(u16::MAX - MAX_BROKERS)))
-                .help("Port of the first broker; the others use the next ports. 0 picks free ports"),
+            number("first-broker-id", "1")
+                .value_parser(clap::value_parser!(u16))
+                .help("Node id of the first broker; the others use the next ids"),
+        )
+        .arg(
+            Arg::new("port")
+                .long("port")
+                .value_name("N[,N...]")
+                .value_delimiter(',')
+                .value_parser(clap::value_parser!(u16))
+                .help("First of consecutive broker ports, or one port per broker. 0 picks free ports [default: 9092]"),
         )
         .arg(
             Arg::new("dir")
@@ -102,12 +112,19 @@ fn loopback_address(text: &str) -> Result<SocketAddr, String> {
 
 /// Collects the parsed options. Fails only if an `--override` has no `=`.
 pub fn options(matches: &ArgMatches) -> Result<ClusterOptions, Box<dyn Error>> {
-    let number = |name| matches.get_one(name).copied().unwrap_or_default();
+    let number = |name| matches.get_one::<u16>(name).copied().unwrap_or_default();
+    let overrides = start::overridden(matches)?;
+    let ports = match matches.get_many("port") {
+        Some(ports) => ports.copied().collect(),
+        None if overrides.iter().any(|(key, _)| key == "listeners") => Vec::new(),
+        None => vec![FIRST_PORT],
+    };
     let mut builder = Cluster::builder()
         .brokers(number("brokers"))
         .controllers(number("controllers"))
-        .port(number("port"));
-    let page_port = if number("port") == 0 { 0 } else { start::PAGE_PORT };
+        .first_broker_id(number("first-broker-id").into())
+        .ports(&ports);
+    let page_port = if ports == [0] { 0 } else { start::PAGE_PORT };
     builder = builder.web_ui(&testing::addresses(matches.get_one("http"), page_port));
     if let Some(address) = matches.get_one("schema-registry") {
         builder = builder.schema_registry_at(*address);
@@ -118,7 +135,7 @@ pub fn options(matches: &ArgMatches) -> Result<ClusterOptions, Box<dyn Error>> {
     {
         builder = builder.directory(folder);
     }
-    for (key, value) in start::overridden(matches)? {
+    for (key, value) in overrides {
         builder = builder.set(&key, value);
     }
     let tests = testing::options(matches);

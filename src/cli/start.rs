@@ -6,7 +6,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use ottla_config::broker::{HTTP_LISTENER, LOG_LEVEL, LOG_REQUESTS};
 use ottla_config::providers::expand;
 use ottla_config::{BrokerConfig, Properties, registry};
-use ottla_embedded::shorten_assignment_intervals;
+use ottla_embedded::add_test_defaults;
 use ottla_format::World;
 use ottla_format::start::{all_dirs, would_create_cluster};
 use ottla_images::ImageLogging;
@@ -85,7 +85,13 @@ pub fn command() -> Command {
         )
         .args(lifetime())
         .args(testing::arguments())
-        // `ottla cluster` passes this to its brokers.
+        // `ottla cluster` passes these to its nodes.
+        .arg(
+            Arg::new("temporary-data")
+                .long("temporary-data")
+                .action(ArgAction::SetTrue)
+                .hide(true),
+        )
         .arg(
             Arg::new("brokers-for-topics")
                 .long("brokers-for-topics")
@@ -156,7 +162,8 @@ pub fn wanted(matches: &ArgMatches) -> Result<StartOptions, Box<dyn Error>> {
     let page = implicit_page(matches, &given);
     given.extend(page.map(|port| (HTTP_LISTENER.to_owned(), format!("127.0.0.1:{port}"))));
     let mut config = checked(&given)?;
-    (config.is_http_implicit, config.is_temporary) = (page.is_some(), scratch.is_some());
+    config.is_http_implicit = page.is_some();
+    config.is_temporary = scratch.is_some() || matches.get_flag("temporary-data");
     require_formatted(matches, &config)?;
     Ok(StartOptions {
         config,
@@ -254,10 +261,13 @@ pub fn unchecked_properties(matches: &ArgMatches) -> Result<(Properties, Option<
         listen_on(*port, &mut given)?;
     }
     // Kafka waits three seconds for more members before a new group gets its partitions. That saves rebalances in
-    // production, but only delays experiments and tests. The nodes of `ottla cluster` have no file either.
-    if file.is_none() || testing::is_in_memory(matches) {
+    // production, but only delays experiments.
+    if file.is_none() {
         let delay = given.entry("group.initial.rebalance.delay.ms".to_owned());
         delay.or_insert_with(|| "0".to_owned());
+    }
+    if testing::is_test_mode(matches) {
+        add_test_defaults(&mut given);
     }
     for (option, key) in [("http", HTTP_LISTENER), ("schema-registry", registry::LISTENERS)] {
         given.extend(
@@ -272,12 +282,9 @@ pub fn unchecked_properties(matches: &ArgMatches) -> Result<(Properties, Option<
     if matches.get_flag("until-input-ends") {
         system::stop_when_input_ends().map_err(|error| format!("cannot watch standard input: {error}"))?;
     }
-    let scratch = if testing::is_in_memory(matches) {
-        shorten_assignment_intervals(&mut given);
-        Some(in_memory(&mut given)?)
-    } else {
-        None
-    };
+    let scratch = testing::is_in_memory(matches)
+        .then(|| in_memory(&mut given))
+        .transpose()?;
     Ok((given, scratch))
 }
 

@@ -77,6 +77,11 @@ pub fn is_in_memory(matches: &ArgMatches) -> bool {
     matches.get_flag("memory") || matches.contains_id("fixture")
 }
 
+/// Returns true if the node serves tests, and should therefore get the defaults for tests.
+pub fn is_test_mode(matches: &ArgMatches) -> bool {
+    is_in_memory(matches) || matches.contains_id("test-controls") || matches.contains_id("chaos")
+}
+
 pub fn options(matches: &ArgMatches) -> TestOptions {
     let controls = matches
         .contains_id("test-controls")

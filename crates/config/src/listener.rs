@@ -76,11 +76,7 @@ impl fmt::Display for Endpoint {
 }
 
 /// Parses a list of listeners. If `opened` is set, they must not share a port. Advertised listeners may.
-pub(crate) fn parse_listeners(
-    entries: &[String],
-    map: &ProtocolMap,
-    opened: bool,
-) -> Result<Vec<Endpoint>, ConfigError> {
+pub fn parse_listeners(entries: &[String], map: &ProtocolMap, opened: bool) -> Result<Vec<Endpoint>, ConfigError> {
     let parsed: Result<Vec<Endpoint>, String> = entries.iter().map(|entry| parse_listener(entry, map)).collect();
     let checked = parsed.and_then(|endpoints| distinct(&endpoints, entries, opened).map(|()| endpoints));
     checked.map_err(|reason| {

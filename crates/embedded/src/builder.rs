@@ -5,11 +5,12 @@ use ottla_client::client::requests;
 use ottla_messages::create_topics_request::CreatableTopic;
 use ottla_node::broker::NodeOptions;
 use ottla_node::logging::Logging;
+use ottla_types::NodeId;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Maximum number of brokers. Their ids start at 1 and must stay below those of the controllers.
+/// Maximum number of brokers. Their ids must stay below those of the controllers.
 pub const MAX_BROKERS: u16 = 99;
 /// Maximum number of controllers. Their ids start at 100.
 pub const MAX_CONTROLLERS: u16 = 9;
@@ -20,7 +21,9 @@ pub const MAX_CONTROLLERS: u16 = 9;
 pub struct Builder {
     pub(crate) brokers: Option<u16>,
     pub(crate) controllers: Option<u16>,
-    pub(crate) port: u16,
+    pub(crate) first_broker_id: Option<NodeId>,
+    /// Empty for free ports, one port for consecutive ones, or one port for each broker.
+    pub(crate) ports: Vec<u16>,
     pub(crate) directory: Option<PathBuf>,
     pub(crate) settings: Vec<(String, String)>,
     pub(crate) topics: Vec<String>,
@@ -50,10 +53,29 @@ impl Builder {
         self
     }
 
-    /// The port of the first broker. The others use the next ports.
-    pub fn port(mut self, port: u16) -> Builder {
-        self.port = port;
+    /// Sets the node id of the first broker. The default is 1, and the other brokers get the next ids.
+    pub fn first_broker_id(mut self, id: NodeId) -> Builder {
+        self.first_broker_id = Some(id);
         self
+    }
+
+    /// Sets the port of the first broker. The others use the next ports. By default, all ports are free ones.
+    pub fn port(self, port: u16) -> Builder {
+        self.ports(&[port])
+    }
+
+    /// Sets one port for each broker. 0 chooses a free port.
+    pub fn ports(mut self, ports: &[u16]) -> Builder {
+        self.ports = ports.to_vec();
+        self
+    }
+
+    /// Returns the port of the broker with this index, or 0 for a free one.
+    pub(crate) fn port_of(&self, index: u16) -> u16 {
+        match self.ports[..] {
+            [first] if first != 0 => first.saturating_add(index),
+            _ => self.ports.get(usize::from(index)).copied().unwrap_or(0),
+        }
     }
 
     /// Keeps the data in this directory. A later start with the same directory continues with it.

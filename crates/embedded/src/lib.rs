@@ -22,14 +22,16 @@ mod error;
 mod faults;
 mod nodes;
 mod supervisor;
+mod test_defaults;
 mod typed_controls;
 
 pub use builder::{Builder, MAX_BROKERS, MAX_CONTROLLERS, parse_topic};
 pub use cluster::Cluster;
 pub use controls::random_seed;
 pub use error::Error;
-pub use nodes::{NodeAction, NodeState, NodeStatus, shorten_assignment_intervals};
+pub use nodes::{NodeAction, NodeState, NodeStatus};
 pub use ottla_node::broker::NodeError;
 pub use ottla_types::ErrorCode;
 pub use supervisor::Supervisor;
+pub use test_defaults::add_test_defaults;
 pub use typed_controls::{Fault, Group, GroupMember, GroupWait, LoggedRequest, Placement, Rule};

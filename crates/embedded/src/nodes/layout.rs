@@ -2,14 +2,17 @@
 
 use crate::builder::{Builder, MAX_BROKERS, MAX_CONTROLLERS};
 use crate::error::Error;
+use crate::nodes::client_listeners::{self, ClientListeners, INTER_BROKER};
 use crate::nodes::links::{HOST, Links, Proxy};
 use crate::nodes::member::Member;
+use crate::test_defaults::add_test_defaults;
 use ottla_config::broker::{HTTP_CLIENT_LISTENER, HTTP_LISTENER};
+use ottla_config::listener::Endpoint;
 use ottla_config::{BrokerConfig, Properties, registry};
 use ottla_format::{FormatError, Plan, World, folders, format_folders};
 use ottla_node::broker::{NodeError, NodeOptions};
 use ottla_node::logging::Logging;
-use ottla_system::{PortReservation, Scratch, Tasks};
+use ottla_system::{Fsync, PortReservation, Scratch, Tasks};
 use ottla_types::NodeId;
 use std::path::Path;
 use std::time::Duration;
@@ -41,17 +44,7 @@ impl Layout {
         }
         let brokers = builder.brokers.unwrap_or(1);
         let controllers = builder.controllers.unwrap_or(1);
-        if !(1..=MAX_BROKERS).contains(&brokers) || !(1..=MAX_CONTROLLERS).contains(&controllers) {
-            return Err(Error::Option(format!(
-                "a cluster has 1 to {MAX_BROKERS} brokers, and 1 to {MAX_CONTROLLERS} controllers"
-            )));
-        }
-        if builder.port.checked_add(brokers - 1).is_none() {
-            return Err(Error::Option(format!(
-                "there is no room for {brokers} consecutive ports starting at {}",
-                builder.port
-            )));
-        }
+        check_size(builder, brokers, controllers)?;
         let (folder, scratch) = match &builder.directory {
             Some(folder) => (folder.clone(), None),
             None => {
@@ -61,12 +54,14 @@ impl Layout {
             }
         };
         if brokers == 1 && builder.controllers.is_none() {
-            let mut own = properties([("listeners", format!("PLAINTEXT://{HOST}:{}", builder.port))]);
+            let mut own = properties([("listeners", format!("PLAINTEXT://{HOST}:{}", builder.port_of(0)))]);
+            own.extend(builder.first_broker_id.map(|id| ("node.id".into(), id.to_string())));
             own.extend(
                 builder
                     .schema_registry
                     .map(|address| (registry::LISTENERS.into(), address.to_string())),
             );
+            own.extend(builder.settings.iter().cloned());
             let members = vec![single(options(builder, &folder, own)?, true)?];
             return Ok(Layout {
                 members,
@@ -90,6 +85,27 @@ impl Layout {
     }
 }
 
+fn check_size(builder: &Builder, brokers: u16, controllers: u16) -> Result<(), Error> {
+    let max_first_id = CONTROLLER - NodeId::from(brokers);
+    let problem = if !(1..=MAX_BROKERS).contains(&brokers) || !(1..=MAX_CONTROLLERS).contains(&controllers) {
+        format!("a cluster has 1 to {MAX_BROKERS} brokers, and 1 to {MAX_CONTROLLERS} controllers")
+    } else if builder
+        .first_broker_id
+        .is_some_and(|id| !(0..=max_first_id).contains(&id))
+    {
+        format!("the first broker's id must be between 0 and {max_first_id}, because {CONTROLLER} is a controller's id")
+    } else if let [first] = builder.ports[..]
+        && first.checked_add(brokers - 1).is_none()
+    {
+        format!("there is no room for {brokers} consecutive ports starting at {first}")
+    } else if ![0, 1, brokers.into()].contains(&builder.ports.len()) {
+        format!("there are {} ports for {brokers} brokers", builder.ports.len())
+    } else {
+        return Ok(());
+    };
+    Err(Error::Option(problem))
+}
+
 /// A node without others in this process. If it `may_restart`, it keeps the ports that the system chooses.
 fn single(mut options: NodeOptions, may_restart: bool) -> Result<Member, Error> {
     let of_registry = options.config.registry_endpoints()?;
@@ -105,7 +121,7 @@ fn single(mut options: NodeOptions, may_restart: bool) -> Result<Member, Error> 
         .map(|endpoint| endpoint.listener.as_str());
     let mut reservations = Vec::new();
     for name in names.filter(|_| may_restart) {
-        let reserved = reserve()?;
+        let reserved = PortReservation::new().map_err(Error::io("no free port"))?;
         options.ports.insert(name.to_owned(), reserved.port);
         reservations.push(reserved);
     }
@@ -128,44 +144,49 @@ fn cluster(builder: &Builder, folder: &Path, links: &Links) -> Result<Vec<Member
     let ids = (CONTROLLER..).take(builder.controllers.unwrap_or(1).into());
     let controllers = ids.map(|id| Ok((id, proxy(id)?))).collect::<Result<Vec<_>, Error>>()?;
     let brokers = builder.brokers.unwrap_or(1);
-    let common = common(brokers, &controllers);
+    let mut settings = Properties::from_iter(builder.settings.iter().cloned());
+    if let Some(key) = ["node.id", "broker.id"].iter().find(|key| settings.contains_key(**key)) {
+        return Err(Error::Option(format!(
+            "{key} cannot be set for a cluster, because each node needs its own id"
+        )));
+    }
+    let listeners = ClientListeners::take(builder, &mut settings)?;
+    let common = common(brokers, &controllers, &listeners);
     let has_one_controller = controllers.len() == 1;
     let options = |id: NodeId, mut own: Properties| {
         own.insert("node.id".into(), id.to_string());
         own.extend(common.clone());
+        own.extend(settings.clone());
         options(builder, &folder.join(folder_of(id)), own)
     };
     let mut members = Vec::new();
-    for (id, number) in (1..).zip(0..brokers) {
+    for (id, index) in (builder.first_broker_id.unwrap_or(1)..).zip(0..brokers) {
         let proxy = proxy(id)?;
-        let reserved = (builder.port == 0).then(reserve).transpose()?;
-        let port = reserved
-            .as_ref()
-            .map_or(builder.port + number, |reserved| reserved.port);
+        let chosen = listeners.of_broker(index, builder.port_of(index))?;
+        let list = |for_clients: &[Endpoint], port: u16| {
+            let for_nodes = format!("{INTER_BROKER}://{HOST}:{port}");
+            Vec::from_iter(for_clients.iter().map(Endpoint::to_string).chain([for_nodes])).join(",")
+        };
         let mut own = properties([
             ("process.roles", "broker".to_owned()),
-            ("listeners", format!("PLAINTEXT://localhost:{port},NODES://{HOST}:0")),
-            (
-                "advertised.listeners",
-                format!("PLAINTEXT://localhost:{port},NODES://{HOST}:{}", proxy.port),
-            ),
-            ("inter.broker.listener.name", "NODES".to_owned()),
+            ("listeners", list(&chosen.listeners, 0)),
+            ("advertised.listeners", list(&chosen.advertised, proxy.port)),
+            ("inter.broker.listener.name", INTER_BROKER.to_owned()),
         ]);
         if builder.schema_registry.is_some() {
             own.insert(registry::LISTENERS.into(), format!("{HOST}:0"));
         }
         if !builder.page.is_empty() {
-            // The page reaches the brokers as clients do, so an isolated broker does not make it wait.
             own.extend(properties([
                 (HTTP_LISTENER, format!("{HOST}:0")),
-                (HTTP_CLIENT_LISTENER, "PLAINTEXT".into()),
+                (HTTP_CLIENT_LISTENER, listeners.for_web_ui().into()),
             ]));
         }
         members.push(Member::new(
             format!("Broker {id}"),
             options(id, own)?,
             Some(proxy),
-            Vec::from_iter(reserved),
+            chosen.reservations,
         ));
     }
     for (id, proxy) in controllers {
@@ -184,26 +205,18 @@ fn cluster(builder: &Builder, folder: &Path, links: &Links) -> Result<Vec<Member
     Ok(members)
 }
 
-/// Lets groups compute a new assignment at once, unless the user has configured an interval. Kafka waits a second for
-/// more changes. That saves rebalances in production, but in a test a new member would wait for its next heartbeat.
-pub fn shorten_assignment_intervals(given: &mut Properties) {
-    for kind in ["consumer", "share", "streams"] {
-        let min = given.get(&format!("group.{kind}.min.assignment.interval.ms")).cloned();
-        let interval = given.entry(format!("group.{kind}.assignment.interval.ms"));
-        interval.or_insert(min.unwrap_or_else(|| "0".to_owned()));
-    }
-}
-
-/// Adds the log dir, the defaults for tests, and the user's settings, which win.
+/// Adds the log directory and the defaults for tests, unless the user has configured them.
 fn options(builder: &Builder, log_dir: &Path, mut given: Properties) -> Result<NodeOptions, Error> {
-    given.insert("log.dirs".into(), log_dir.display().to_string());
-    given.insert("group.initial.rebalance.delay.ms".into(), "0".into());
-    if builder.directory.is_none() {
-        given.insert("log.segment.delete.delay.ms".into(), "1000".into());
+    let is_temporary = builder.directory.is_none() && !given.contains_key("log.dirs");
+    given.entry("log.dirs".into()).or_insert(log_dir.display().to_string());
+    if is_temporary {
+        given
+            .entry("log.segment.delete.delay.ms".into())
+            .or_insert("1000".into());
     }
-    given.extend(builder.settings.iter().cloned());
-    shorten_assignment_intervals(&mut given);
-    let config = BrokerConfig::from_properties(&given)?;
+    add_test_defaults(&mut given);
+    let mut config = BrokerConfig::from_properties(&given)?;
+    config.is_temporary = is_temporary;
     let logging = builder.logging.clone().unwrap_or_else(|| Logging::detached().into());
     let mut options = NodeOptions::new(config, logging);
     options.busy_timeout = BUSY_TIMEOUT;
@@ -232,13 +245,9 @@ fn properties<const N: usize>(pairs: [(&str, String); N]) -> Properties {
     pairs.map(|(key, value)| (key.to_owned(), value)).into()
 }
 
-fn reserve() -> Result<PortReservation, Error> {
-    PortReservation::new().map_err(Error::io("no free port"))
-}
-
 /// Configuration that all nodes share. Topics get three replicas, or as many as there are brokers, and one replica may
 /// be out of sync unless it is the only one.
-fn common(brokers: u16, controllers: &[(NodeId, Proxy)]) -> Properties {
+fn common(brokers: u16, controllers: &[(NodeId, Proxy)], listeners: &ClientListeners) -> Properties {
     let replicas = brokers.min(3).to_string();
     let in_sync = brokers.min(3).saturating_sub(1).max(1).to_string();
     // The quorum is static, because a dynamic one would remember the ports of an earlier run, or of a fixture's origin.
@@ -249,11 +258,8 @@ fn common(brokers: u16, controllers: &[(NodeId, Proxy)]) -> Properties {
     )
     .join(",");
     let common = [
-        ("controller.listener.names", "CONTROLLER"),
-        (
-            "listener.security.protocol.map",
-            "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,NODES:PLAINTEXT",
-        ),
+        ("controller.listener.names", client_listeners::CONTROLLER),
+        ("listener.security.protocol.map", &listeners.protocol_map()),
         ("controller.quorum.voters", &voters),
         ("default.replication.factor", &replicas),
         ("min.insync.replicas", &in_sync),
@@ -308,7 +314,8 @@ pub async fn format(members: &[Member]) -> Result<(), Error> {
         formatting.spawn_blocking(move || {
             let formatted: Result<_, FormatError> = World::with(|world| {
                 let plan = Plan::for_empty_dirs(&config, world)?;
-                format_folders(&Plan { cluster_id, ..plan }, world, &mut |_| ())
+                let plan = Plan { cluster_id, ..plan };
+                Fsync::for_data(config.is_temporary).during(|| format_folders(&plan, world, &mut |_| ()))
             });
             formatted.map_err(|error| Error::of_node(config.node_id)(NodeError::from(error)))
         });

@@ -1,12 +1,14 @@
 //! The nodes of a cluster on this machine: starts, stops, kills and isolates them.
 //!
-//! `layout.rs` configures them, and `member.rs` runs one, on threads or as a process (`process.rs`). `links.rs` is the
-//! network between them, which can be cut, and `http_proxy.rs` the address of the web page or the registry.
+//! `layout.rs` and `client_listeners.rs` configure them, and `member.rs` runs one, on threads or as a process
+//! (`process.rs`). `links.rs` is the network between them, which can be cut, and `http_proxy.rs` the address of the web
+//! UI or the registry.
 //! `snapshots.rs` replaces their data, `clearing.rs` empties it, and `clock.rs` ages it. `access.rs` sends them
 //! requests.
 
 mod access;
 mod clearing;
+mod client_listeners;
 mod clock;
 mod http_proxy;
 mod layout;
@@ -17,7 +19,6 @@ mod snapshots;
 
 pub use access::retry;
 pub use clock::MAX_ADVANCE_MS;
-pub use layout::shorten_assignment_intervals;
 pub use member::{NodeState, NodeStatus};
 
 use crate::builder::{Builder, parse_topic};
@@ -378,16 +379,22 @@ impl Nodes {
         self.members.iter().find(|member| member.id == id).ok_or_else(|| {
             let known = match self.members.split_at(self.brokers().len()) {
                 ([], [only]) | ([only], []) => format!("the only one is {}", only.id),
-                (brokers, [only]) => format!("brokers are 1 to {}, the controller is {}", brokers.len(), only.id),
+                (brokers, [only]) => format!("brokers are {}, the controller is {}", id_range(brokers), only.id),
                 (brokers, others) => format!(
-                    "brokers are 1 to {}, controllers are 100 to {}",
-                    brokers.len(),
-                    99 + others.len()
+                    "brokers are {}, controllers are {}",
+                    id_range(brokers),
+                    id_range(others)
                 ),
             };
             Error::NotFound(format!("There is no node {id}: {known}"))
         })
     }
+}
+
+/// Describes the consecutive ids of these nodes, as in "1 to 3".
+fn id_range(members: &[Member]) -> String {
+    let id = |member: Option<&Member>| member.map_or(0, |member| member.id);
+    format!("{} to {}", id(members.first()), id(members.last()))
 }
 
 /// Asks the nodes to stop cleanly, and kills those that still run when the time is over.

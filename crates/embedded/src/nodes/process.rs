@@ -38,6 +38,7 @@ impl Process {
                 .map(|(key, value)| format!("--override={key}={value}")),
         );
         command.args(topics.iter().map(|topic| format!("--topic={topic}")));
+        command.args(config.is_temporary.then_some("--temporary-data"));
         let path = Path::new(config.metadata_log_dir()).with_extension("log");
         let log = File::options().create(true).append(true).open(&path)?;
         let log_length_at_start = usize::try_from(log.metadata()?.len()).unwrap_or(usize::MAX);
