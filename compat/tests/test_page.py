@@ -6,11 +6,12 @@ import re
 import struct
 
 import pytest
+import requests
 from confluent_kafka import Producer
 
 from harness import Cluster, Node, Process, run
 from support.page import HOSTILE, assert_renders_well, commit, node_with_page, quick_tier, register
-from support.page_api import post_to_page
+from support.page_api import post_to_page, search_answers
 
 pytestmark = pytest.mark.needs("chromium", "kcat")
 
@@ -107,6 +108,21 @@ def test_edited_record_keeps_its_schema_and_its_message_type():
         assert broker.kcat("-C -e -q -t t -o 1", ["-f", "%h%s"]).encode() == prefix + b"\x08\x02"
 
 
+def test_nullable_avro_field_shows_its_plain_value_and_can_be_sent_again():
+    with node_with_page({"ottla.schema.registry.listeners": "127.0.0.1:$second_port"}) as broker:
+        fee = ["null", {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}]
+        schema = {"type": "record", "name": "Payment", "fields": [{"name": "fee", "type": fee}]}
+        record = register(broker.second_port, "t-value", "AVRO", json.dumps(schema)) + b"\x02\x02\x1e"
+        producer = Producer(broker.client_config())
+        producer.produce("t", record)
+        assert producer.flush(60) == 0
+        [listed] = requests.get(f"{broker.web_ui_url()}api/messages?topic=t").json()["messages"]
+        [[found]] = [answer["messages"] for answer in search_answers(broker, topic="t", field="fee=0.3")]
+        assert listed["value"] == found["value"] == '{"fee":0.30}'
+        assert post_to_page(broker, "resend", topic="t", partition=0, offset=0, value=listed["value"]).ok
+        assert broker.kcat("-C -e -q -t t -o 1", ["-f", "%s"]).encode() == record
+
+
 def test_cards_show_the_traffic_of_the_whole_cluster(page, enter):
     cluster = enter(Cluster(2, broker_settings={"ottla.http.listener": "127.0.0.1:0"}))
     cluster.create_topic_on("elsewhere", "2")
@@ -115,7 +131,7 @@ def test_cards_show_the_traffic_of_the_whole_cluster(page, enter):
     def has_traffic(cards):
         cluster.produce("elsewhere", ["x"] * 100)
         cluster.consume("elsewhere")
-        return len(cards) == 3 and all(re.fullmatch(r"\w+ [1-9].*/s", card) for card in cards)
+        return len(cards) == 3 and all(re.fullmatch(r"\w+ rate [1-9].*/s", card) for card in cards)
 
     page.expect(".cards .card", has_traffic)
 

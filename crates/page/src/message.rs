@@ -101,15 +101,16 @@ impl Message {
                 + headers.chain(kept).sum::<usize>(),
             encoded,
         };
-        message.show(Part::Key, found.key);
-        message.show(Part::Value, found.value);
+        message.show(Part::Key, readable(found.key, || EncodedPart::key_of(record)));
+        message.show(Part::Value, readable(found.value, || EncodedPart::value_of(record)));
         message
     }
 
     pub async fn decode(&mut self, decoder: &mut Decoder<'_>) {
         for (part, encoded) in std::mem::take(&mut self.encoded) {
-            let decoded = decoder.decode(Some(encoded)).await;
-            self.show(part, decoded.unwrap_or_else(|error| Decoded::Failed(error.to_string())));
+            let decoded = decoder.decode(Some(encoded.clone())).await;
+            let decoded = decoded.unwrap_or_else(|error| Decoded::Failed(error.to_string()));
+            self.show(part, readable(decoded, || Some(encoded)));
             // All viewers share one thread.
             tokio::task::yield_now().await;
         }
@@ -142,6 +143,16 @@ impl Message {
             Decoded::Plain | Decoded::NoRegistry => None,
         };
     }
+}
+
+/// Removes Avro's wrappers from nullable fields. A search has matched the JSON with wrappers, like `ottla search`.
+fn readable(mut decoded: Decoded, original: impl FnOnce() -> Option<EncodedPart>) -> Decoded {
+    if let Decoded::Json(json, schema) = &mut decoded
+        && let Some(unwrapped) = original().and_then(|part| schema.decode_unwrapped(&part.payload))
+    {
+        *json = unwrapped;
+    }
+    decoded
 }
 
 /// The names and values of the first headers.

@@ -211,7 +211,7 @@ impl Schema {
     pub fn decode_within(&self, payload: &[u8], budget: &Budget) -> Result<String, Error> {
         budget.spend(1 + payload.len() / limits::BYTES_PER_STEP)?;
         match &self.parsed {
-            Parsed::Avro(schema) => schema.decode(payload, budget),
+            Parsed::Avro(schema) => schema.decode(payload, avro::Nullables::Wrapped, budget),
             Parsed::Json(schema) => schema.decode(payload),
             Parsed::Protobuf(schema) => schema.decode(payload, budget),
         }
@@ -223,6 +223,15 @@ impl Schema {
             return None;
         };
         schema.decode_all_fields(payload, budget).ok()
+    }
+
+    /// Decodes an Avro record for people to read: a nullable field has its plain value, such as `7` instead of
+    /// `{"int":7}`. `encode` turns the result into the same record.
+    pub fn decode_unwrapped(&self, payload: &[u8], budget: &Budget) -> Option<String> {
+        let Parsed::Avro(schema) = &self.parsed else {
+            return None;
+        };
+        schema.decode(payload, avro::Nullables::Plain, budget).ok()
     }
 
     /// The name of the Protobuf message that a record has.

@@ -104,6 +104,9 @@ pub trait RecordSchema: Send + Sync {
     /// Like `decode`, with the names and defaults that Protobuf's JSON leaves out. `None` for other formats.
     fn decode_all_fields(&self, payload: &[u8]) -> Option<String>;
 
+    /// Like `decode`, but without Avro's wrappers around the values of nullable fields. `None` for other formats.
+    fn decode_unwrapped(&self, payload: &[u8]) -> Option<String>;
+
     /// The `message` with which `encode` writes the same type as this payload has.
     fn message_of(&self, payload: &[u8]) -> Option<&str>;
 
@@ -126,6 +129,7 @@ pub enum SchemaId {
 }
 
 /// A key or value that looks like the output of one of Confluent's serializers.
+#[derive(Clone)]
 pub struct EncodedPart {
     pub schema: SchemaId,
     /// For Protobuf, it starts with the message indexes.

@@ -4,7 +4,7 @@ import { card, graph, make, update } from './elements.js'
 import { number, size } from './format.js'
 
 const POINTS = 60
-const GRAPHS = [['Written', size], ['Read', size], ['Messages', number]]
+const GRAPHS = [['Write rate', size], ['Read rate', size], ['Message rate', number]]
 
 // It outlives the view, so that the graphs are still there after a look at a topic.
 let history = []
@@ -14,7 +14,7 @@ export function trafficCards() {
   const draw = () => update(element, GRAPHS.map(([title, format], index) => {
     const rates = history.map(rates => rates[index])
     const rate = rates.at(-1)
-    return card(title, rate == null ? '–' : `${format(rate)}/s`, graph([points(rates)]))
+    return card(title, `${rate == null ? '–' : format(rate)}/s`, graph([points(rates)]))
   }))
   let last
 

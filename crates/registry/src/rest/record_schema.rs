@@ -59,6 +59,11 @@ impl RecordSchema for ParsedVersion {
             .decode_all_fields(payload, &Budget::for_record(payload.len()))
     }
 
+    fn decode_unwrapped(&self, payload: &[u8]) -> Option<String> {
+        self.schema
+            .decode_unwrapped(payload, &Budget::for_record(payload.len()))
+    }
+
     fn message_of(&self, payload: &[u8]) -> Option<&str> {
         self.schema.message_of(payload)
     }

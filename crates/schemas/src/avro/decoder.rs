@@ -11,9 +11,19 @@ use crate::limits::BYTES_PER_STEP;
 use crate::{Budget, Error, MAX_DECODED_BYTES};
 use apache_avro::Uuid;
 
-pub(super) fn decode(model: &Model, payload: &[u8], budget: &Budget) -> Result<String, Error> {
+/// How to print the value of a union that has only one branch besides `null`.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Nullables {
+    /// `{"int":7}`, as in Avro's JSON encoding.
+    Wrapped,
+    /// `7`
+    Plain,
+}
+
+pub(super) fn decode(model: &Model, payload: &[u8], nullables: Nullables, budget: &Budget) -> Result<String, Error> {
     let mut decoder = Decoder {
         model,
+        nullables,
         budget,
         input: Input(payload),
         out: Output::new(MAX_DECODED_BYTES),
@@ -33,6 +43,7 @@ pub(super) fn decode(model: &Model, payload: &[u8], budget: &Budget) -> Result<S
 
 struct Decoder<'a> {
     model: &'a Model,
+    nullables: Nullables,
     budget: &'a Budget,
     input: Input<'a>,
     out: Output,
@@ -52,6 +63,7 @@ impl Decoder<'_> {
             // A union does not count as a level, because its branch cannot be a union.
             Type::Union(branches) => match &branches[self.input.index(branches.len(), "union branch")?] {
                 Type::Primitive(Primitive::Null, _) => self.out.literal("null"),
+                branch if self.omits_wrapper(branches, branch) => self.value(branch, depth),
                 branch => {
                     self.out.open("{")?;
                     self.out.key(self.model.label(branch))?;
@@ -59,6 +71,31 @@ impl Decoder<'_> {
                     self.out.close("}")
                 }
             },
+        }
+    }
+
+    /// A wrapper is needed to tell several branches apart. It also stays around an object that the encoder would
+    /// mistake for a wrapper, such as the map `{"map":{}}`.
+    fn omits_wrapper(&self, branches: &[Type], branch: &Type) -> bool {
+        let is_null = |branch: &Type| matches!(branch, Type::Primitive(Primitive::Null, _));
+        let is_nullable = branches.len() <= 2 && branches.iter().filter(|branch| !is_null(branch)).count() == 1;
+        let is_label = |key: &[u8]| branches.iter().any(|branch| self.model.label(branch).as_bytes() == key);
+        self.nullables == Nullables::Plain && is_nullable && !self.first_key(branch).is_some_and(is_label)
+    }
+
+    /// Returns the first key of the next value, if that is a record or a map.
+    fn first_key(&self, schema: &Type) -> Option<&[u8]> {
+        match schema {
+            Type::Named(index) => match &self.model.definitions[*index].body {
+                Body::Record { fields, .. } => Some(fields.first()?.name.as_bytes()),
+                _ => None,
+            },
+            Type::Map(..) => {
+                let mut input = Input(self.input.0);
+                let has_entries = input.block_count().ok()? > 0;
+                has_entries.then(|| input.bytes().ok())?
+            }
+            _ => None,
         }
     }
 

@@ -23,6 +23,8 @@ pub(crate) mod syntax;
 mod tests;
 mod validation;
 
+pub(crate) use decoder::Nullables;
+
 use crate::limits::excerpt;
 use crate::{Budget, Direction, Error, Incompatibility, MAX_DEPTH, Source, input};
 use model::Model;
@@ -75,8 +77,8 @@ impl AvroSchema {
         compatibility::check(&self.model, &writer.model, direction, budget)
     }
 
-    pub(crate) fn decode(&self, payload: &[u8], budget: &Budget) -> Result<String, Error> {
-        decoder::decode(&self.model, payload, budget)
+    pub(crate) fn decode(&self, payload: &[u8], nullables: Nullables, budget: &Budget) -> Result<String, Error> {
+        decoder::decode(&self.model, payload, nullables, budget)
     }
 
     pub(crate) fn encode(&self, json: &str, budget: &Budget) -> Result<Vec<u8>, Error> {

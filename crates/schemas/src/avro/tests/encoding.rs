@@ -34,6 +34,33 @@ fn decoded_records_are_encoded_to_the_same_bytes() {
 }
 
 #[test]
+fn nullable_values_can_be_printed_without_wrappers_and_encoded_again() {
+    let decimal = "['null',{'type':'bytes','logicalType':'decimal','precision':4,'scale':2}]";
+    let maps = "['null',{'type':'map','values':['null',{'type':'map','values':'int'}]}]";
+    for (text, payload, printed) in [
+        (decimal, &[2, 2, 30][..], "0.30"),
+        (decimal, &[0], "null"),
+        ("['string','null']", b"\x00\x02a", "'a'"),
+        ("['null','int','long']", &[4, 2], "{'long':1}"),
+        ("['int','long']", &[2, 2], "{'long':1}"),
+        (maps, b"\x02\x02\x02k\x02\x00\x00", "{'k':{}}"),
+        // Without the wrapper, these would be encoded as other values.
+        (maps, b"\x02\x02\x06map\x02\x00\x00", "{'map':{'map':{}}}"),
+        (maps, b"\x02\x02\x08null\x00\x00", "{'map':{'null':null}}"),
+        (
+            &record("R", "{'name':'R','type':['null','R']}"),
+            &[2, 0],
+            "{'R':{'R':{'R':null}}}",
+        ),
+    ] {
+        let schema = schema(text);
+        let unwrapped = schema.decode_unwrapped(payload, &Budget::default());
+        assert_eq!(unwrapped, Some(json(printed)), "{text}");
+        assert_eq!(encode(&schema, printed).as_deref(), Ok(payload), "{text}");
+    }
+}
+
+#[test]
 fn wrappers_and_fields_with_defaults_may_be_left_out() {
     let map_or_int = "[{'type':'map','values':'int'},'int'],'default':{'int':1}";
     for (text, typed, meant) in [
