@@ -7,12 +7,12 @@
 //! # Ok::<(), ottla::Error>(())
 //! ```
 //!
-//! [`Cluster`] is one broker or several, on free ports and with their data in memory. It can kill nodes, reset all
-//! data, advance the clock, and inject faults. `examples/embedded.rs` shows that, and
-//! `docs/testing/test-libraries.md` is the guide.
+//! A [`Cluster`] is one broker or several, on free ports and with their data in memory. It can kill nodes, reset all
+//! data, advance the clock, and inject faults. [`Builder`] lists the options. For async tests, use [`AsyncCluster`],
+//! which has the same methods.
 //!
-//! The hidden modules are the command line of the program `ottla`; begin reading at `cli::parse`. The broker is in the
-//! crates `ottla-*`, which `ARCHITECTURE.md` describes. Their APIs may change with any release.
+//! You need no other dependency: every type in this API is exported here. The crates `ottla-*` and this crate's hidden
+//! modules, which implement the command line, are internal and may change with any release.
 #![cfg(not(schedules))]
 #![warn(clippy::unwrap_used)]
 #![cfg_attr(test, allow(clippy::too_many_lines))]
@@ -25,7 +25,8 @@ pub mod local_cluster;
 #[doc(hidden)]
 pub mod run;
 
+#[doc(inline)]
 pub use ottla_embedded::{
-    Builder, Cluster, Error, ErrorCode, Fault, Group, GroupMember, GroupWait, LoggedRequest, NodeAction, NodeError,
-    NodeState, NodeStatus, Placement, Rule, Supervisor,
+    Async, AsyncCluster, Blocking, Builder, Cluster, Error, ErrorCode, Fault, Group, GroupMember, GroupWait,
+    LoggedRequest, Mode, NodeId, NodeState, NodeStatus, PartitionId, Placement, Rule,
 };

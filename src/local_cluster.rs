@@ -9,7 +9,7 @@ use crate::first_steps;
 use crate::local_cluster::commands::Command;
 use crate::run::{self, TestOptions};
 use ottla_disk::storage::limits;
-use ottla_embedded::{Builder, Error, NodeAction, NodeState, Supervisor};
+use ottla_embedded::{BinaryOptions, Builder, Error, NodeAction, NodeState, Supervisor};
 use ottla_node::logging::Logging;
 use ottla_system as system;
 use ottla_system::{Next, Worker, announce};
@@ -31,8 +31,12 @@ pub fn run(options: ClusterOptions) -> Result<(), Box<dyn std::error::Error>> {
     let program =
         std::env::current_exe().map_err(|error| format!("cannot find the path of the Ottla binary: {error}"))?;
     limits::raise_open_files();
-    let builder = options.builder.processes_of(program).logging(Logging::start().into());
-    run::supervise(builder, &options.tests, async |cluster| {
+    let binary = BinaryOptions {
+        node: None,
+        logging: Some(Logging::start().into()),
+        program: Some(program),
+    };
+    run::supervise(options.builder, binary, &options.tests, async |cluster| {
         serve(cluster, options.until_input_ends).await
     })
 }
@@ -40,7 +44,7 @@ pub fn run(options: ClusterOptions) -> Result<(), Box<dyn std::error::Error>> {
 /// Starts the nodes and carries out commands, until `quit` or until the input of a terminal ends.
 async fn serve(cluster: Arc<Supervisor>, until_input_ends: bool) -> Result<(), Box<dyn std::error::Error>> {
     cluster.start().await.map_err(|error| match error {
-        Error::Node { id, error } => format!("{} failed to start: {error}", name(&cluster, id)),
+        Error::Node { id, reason } => format!("{} failed to start: {reason}", name(&cluster, id)),
         error => error.to_string(),
     })?;
     for node in cluster.nodes() {
@@ -48,10 +52,10 @@ async fn serve(cluster: Arc<Supervisor>, until_input_ends: bool) -> Result<(), B
             .iter()
             .for_each(|address| announce(format!("{} listens on {address}", node.name)));
     }
-    cluster
-        .web_ui_address()
-        .iter()
-        .for_each(|page| announce(format!("The web UI is at http://{page}/#brokers")));
+    let web_ui_url = cluster.web_ui_url();
+    if let Some(url) = &web_ui_url {
+        announce(format!("The web UI is at {url}/#brokers"));
+    }
     if let Some(url) = cluster.schema_registry_url() {
         announce(format!("The schema registry is at {url}"));
     }
@@ -59,7 +63,6 @@ async fn serve(cluster: Arc<Supervisor>, until_input_ends: bool) -> Result<(), B
         "The cluster is ready: {} (type help for the commands)",
         cluster.bootstrap_servers()
     ));
-    let web_ui_url = cluster.web_ui_address().map(|page| format!("http://{page}"));
     first_steps::show(&cluster.bootstrap_servers(), web_ui_url.as_deref());
     let mut lines = input()?;
     while let Some(line) = lines.recv().await {

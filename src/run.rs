@@ -4,7 +4,7 @@ use crate::first_steps;
 use ottla_config::BrokerConfig;
 use ottla_config::loggers::Loggers;
 use ottla_disk::storage::limits;
-use ottla_embedded::{Builder, Cluster, Supervisor};
+use ottla_embedded::{BinaryOptions, Builder, Cluster, Supervisor};
 use ottla_images::ImageLogging;
 use ottla_node::broker::NodeOptions;
 use ottla_node::broker::startup_lines::StartupLines;
@@ -63,7 +63,11 @@ pub fn node(options: StartOptions) -> Result<(), Box<dyn Error>> {
         (image_logging.startup_lines, announce, tests.brokers_for_topics);
     // In Redpanda's image the registry is on without being asked for.
     node.is_registry_optional = matches!(node.startup_lines, StartupLines::Redpanda);
-    supervise(Cluster::builder().node(node), &tests, async |supervisor| {
+    let binary = BinaryOptions {
+        node: Some(node),
+        ..BinaryOptions::default()
+    };
+    supervise(Cluster::builder(), binary, &tests, async |supervisor| {
         let starting = async {
             notify("STATUS=Starting: opening logs and waiting for a majority of the controllers");
             let lines = supervisor.start().await?;
@@ -87,6 +91,7 @@ pub fn node(options: StartOptions) -> Result<(), Box<dyn Error>> {
 /// Prepares the nodes, and runs `serve` until it ends or a signal comes. Then the nodes are stopped.
 pub(crate) fn supervise(
     mut builder: Builder,
+    binary: BinaryOptions,
     tests: &TestOptions,
     serve: impl AsyncFnOnce(Arc<Supervisor>) -> Result<(), Box<dyn Error>>,
 ) -> Result<(), Box<dyn Error>> {
@@ -105,7 +110,7 @@ pub(crate) fn supervise(
         // Signals are handled from the beginning, because a program that waits for the line "listens" may stop this one
         // right after it.
         let stop = system::asked_to_stop()?;
-        let supervisor = Arc::new(builder.prepare().await?);
+        let supervisor = Arc::new(Supervisor::prepare(builder, binary).await?);
         // These lines come first, so that a script has read them when it finds that the nodes are ready.
         supervisor
             .controls_url()

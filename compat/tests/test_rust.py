@@ -1,5 +1,7 @@
 """Rust tests that need surroundings which `cargo test` cannot give them, and other builds of the workspace."""
 
+import re
+import shutil
 import tomllib
 
 import pytest
@@ -99,6 +101,36 @@ def test_the_oldest_supported_rust_builds_the_workspace():
 @pytest.mark.slow
 def test_rustdoc_has_no_warnings():
     cargo("doc --workspace --no-deps", CARGO_TARGET_DIR=TARGET / "lints", RUSTDOCFLAGS="-D warnings")
+
+
+@pytest.mark.slow
+def test_the_library_exports_every_type_in_its_signatures():
+    cargo("doc --workspace --no-deps", CARGO_TARGET_DIR=TARGET / "lints")
+    pages = "".join(page.read_text() for page in (TARGET / "lints/doc/ottla").glob("*.html"))
+    signatures = "".join(re.findall(r'(?s)class="(?:code-header|rust item-decl)">(.*?)</(?:h\d|pre)>', pages))
+    assert 'href="struct.Fault.html"' in signatures
+    # rustdoc links a type that is not exported to the internal crate that defines it.
+    assert re.findall(r'href="\.\./(ottla_[^"]*)"', signatures) == []
+
+
+@pytest.mark.slow
+def test_the_examples_compile_in_a_crate_that_depends_only_on_ottla(tmp_path):
+    guide = (ROOT / "docs/testing/test-libraries.md").read_text()
+    examples = re.findall(r"(?s)```rust\n(.*?)```", guide) + [(ROOT / "examples/embedded.rs").read_text()]
+    for source in [ROOT / "src/lib.rs", *ROOT.glob("crates/embedded/src/**/*.rs")]:
+        comments = "".join(re.findall(r"(?m)^ *//[/!] ?(.*\n)", source.read_text()))
+        for example in re.findall(r"(?s)```\n(.*?)```", comments):
+            # A reader does not see the lines that begin with "#".
+            visible = re.sub(r"(?m)^# .*", "", example)
+            examples.append(f"fn example() -> Result<(), ottla::Error> {{ {visible} Ok(()) }}")
+    assert len(examples) >= 8
+    (tmp_path / "tests").mkdir()
+    for number, example in enumerate(examples):
+        (tmp_path / f"tests/example{number}.rs").write_text(example)
+    manifest = f'[package]\nname = "user"\nedition = "2024"\n[dev-dependencies]\nottla.path = "{ROOT}"\n'
+    (tmp_path / "Cargo.toml").write_text(manifest)
+    shutil.copy(ROOT / "Cargo.lock", tmp_path)
+    cargo(f"check --tests --offline --manifest-path {tmp_path}/Cargo.toml", CARGO_TARGET_DIR=TARGET / "lints")
 
 
 @pytest.mark.slow

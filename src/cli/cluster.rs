@@ -125,7 +125,7 @@ pub fn options(matches: &ArgMatches) -> Result<ClusterOptions, Box<dyn Error>> {
         .first_broker_id(number("first-broker-id").into())
         .ports(&ports);
     let page_port = if ports == [0] { 0 } else { start::PAGE_PORT };
-    builder = builder.web_ui(&testing::addresses(matches.get_one("http"), page_port));
+    builder = builder.web_ui_at(&testing::addresses(matches.get_one("http"), page_port));
     if let Some(address) = matches.get_one("schema-registry") {
         builder = builder.schema_registry_at(*address);
     }

@@ -1,14 +1,12 @@
 //! The options of a cluster.
 
 use crate::error::Error;
+use crate::supervisor::BinaryOptions;
 use ottla_client::client::requests;
 use ottla_messages::create_topics_request::CreatableTopic;
-use ottla_node::broker::NodeOptions;
-use ottla_node::logging::Logging;
 use ottla_types::NodeId;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::Arc;
 
 /// Maximum number of brokers. Their ids must stay below those of the controllers.
 pub const MAX_BROKERS: u16 = 99;
@@ -34,20 +32,18 @@ pub struct Builder {
     pub(crate) page: Vec<SocketAddr>,
     pub(crate) schema_registry: Option<SocketAddr>,
     pub(crate) chaos: Option<u64>,
-    pub(crate) node: Option<NodeOptions>,
-    pub(crate) logging: Option<Arc<Logging>>,
-    pub(crate) program: Option<PathBuf>,
+    pub(crate) binary: BinaryOptions,
 }
 
 impl Builder {
-    /// The number of brokers, with node ids from 1. Topics get up to three replicas.
+    /// Sets the number of brokers. Topics get up to three replicas.
     pub fn brokers(mut self, count: u16) -> Builder {
         self.brokers = Some(count);
         self
     }
 
-    /// The number of separate controllers, with node ids from 100. By default several brokers have one, and a single
-    /// broker is its own controller.
+    /// Sets the number of separate controllers, whose node ids start at 100. By default, several brokers share one
+    /// controller, and a single broker is its own controller.
     pub fn controllers(mut self, count: u16) -> Builder {
         self.controllers = Some(count);
         self
@@ -90,7 +86,7 @@ impl Builder {
         self
     }
 
-    /// A topic that exists from the start, and after each reset: `orders`, `orders:6` with six partitions, or
+    /// Adds a topic that exists at startup and after each reset: `orders`, `orders:6` with six partitions, or
     /// `prices:1:cleanup.policy=compact` with any number of configs.
     pub fn topic(mut self, topic: impl Into<String>) -> Builder {
         self.topics.push(topic.into());
@@ -109,12 +105,14 @@ impl Builder {
         self
     }
 
-    /// Turns on the control API, on a free port of `127.0.0.1`.
+    /// Turns on the test controls, which inject faults and wait for conditions. Their HTTP API gets a free port of
+    /// `127.0.0.1`.
     pub fn test_controls(self) -> Builder {
         self.test_controls_at(&[(Ipv4Addr::LOCALHOST, 0).into()])
     }
 
-    /// Turns on the control API, on the first of these addresses that is free. It has no logins.
+    /// Turns on the test controls, with their HTTP API on the first of these addresses that is free. The API has no
+    /// authentication.
     pub fn test_controls_at(mut self, addresses: &[SocketAddr]) -> Builder {
         self.controls = addresses.to_vec();
         self
@@ -137,30 +135,15 @@ impl Builder {
         self
     }
 
-    /// Serves the web page of several brokers on the first of these addresses that is free.
-    pub fn web_ui(mut self, addresses: &[SocketAddr]) -> Builder {
+    /// Serves the web UI on a free port of `127.0.0.1`. [`Cluster::web_ui_url`](crate::Cluster::web_ui_url) returns
+    /// its address.
+    pub fn web_ui(self) -> Builder {
+        self.web_ui_at(&[(Ipv4Addr::LOCALHOST, 0).into()])
+    }
+
+    /// Serves the web UI on the first of these addresses that is free. It has no authentication.
+    pub fn web_ui_at(mut self, addresses: &[SocketAddr]) -> Builder {
         self.page = addresses.to_vec();
-        self
-    }
-
-    /// Runs just this node, which may belong to a cluster elsewhere. Its configuration replaces the options for
-    /// brokers, controllers, port, directory and settings.
-    pub fn node(mut self, node: NodeOptions) -> Builder {
-        self.node = Some(node);
-        self
-    }
-
-    /// The log whose levels clients can change. The nodes write to the `tracing` subscriber of the process, if it has
-    /// one.
-    pub fn logging(mut self, logging: Arc<Logging>) -> Builder {
-        self.logging = Some(logging);
-        self
-    }
-
-    /// Runs each node of a cluster as a process of this program, which must be `ottla`. The control API, chaos and
-    /// fixtures need the nodes in this process, so this has no effect with them.
-    pub fn processes_of(mut self, program: impl Into<PathBuf>) -> Builder {
-        self.program = Some(program.into());
         self
     }
 }

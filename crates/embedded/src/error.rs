@@ -1,29 +1,28 @@
 //! The errors of this crate.
 
 use ottla_config::ConfigError;
-use ottla_node::broker::NodeError;
 use ottla_types::NodeId;
+use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
 
-/// Why a cluster does not start, or does not do what it is told. It prints as one line.
+/// The reason why a cluster did not start, or why a call failed. It is displayed as one line.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// A broker config has an invalid value.
     #[error("invalid configuration: {0}")]
-    Config(#[from] ConfigError),
+    Config(String),
     /// An option of the builder is invalid, or does not fit the data that is there.
     #[error("{0}")]
     Option(String),
     /// A node does not start, or has failed.
-    #[error("{error}")]
+    #[error("{reason}")]
     Node {
         /// The node's id.
         id: NodeId,
         /// The cause.
-        error: Arc<NodeError>,
+        reason: String,
     },
     /// A fixture cannot be read or written, or belongs to another kind of cluster.
     #[error("the fixture {}: {reason}", path.display())]
@@ -42,7 +41,7 @@ pub enum Error {
     /// The cluster has not done it in time.
     #[error("{0}")]
     Timeout(String),
-    /// The control API has refused a request of [`Cluster::control`](crate::Cluster::control).
+    /// The test controls rejected a call, or a wait timed out.
     #[error("status {status}: {body}")]
     Refused {
         /// The HTTP status.
@@ -50,7 +49,7 @@ pub enum Error {
         /// The JSON that says why.
         body: String,
     },
-    /// The operating system refuses a port, a thread or a file.
+    /// The operating system denied a port, a thread or a file.
     #[error("{what}: {error}")]
     Io {
         /// The step that has failed.
@@ -61,6 +60,10 @@ pub enum Error {
 }
 
 impl Error {
+    pub(crate) fn config(error: ConfigError) -> Error {
+        Error::Config(error.to_string())
+    }
+
     pub(crate) fn io(what: impl Into<String>) -> impl FnOnce(io::Error) -> Error {
         |error| Error::Io {
             what: what.into(),
@@ -68,10 +71,10 @@ impl Error {
         }
     }
 
-    pub(crate) fn of_node<E: Into<Arc<NodeError>>>(id: NodeId) -> impl FnOnce(E) -> Error {
+    pub(crate) fn of_node<E: Display>(id: NodeId) -> impl FnOnce(E) -> Error {
         move |error| Error::Node {
             id,
-            error: error.into(),
+            reason: error.to_string(),
         }
     }
 }

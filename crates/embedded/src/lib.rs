@@ -1,16 +1,9 @@
-//! Runs a broker or a cluster that speaks Apache Kafka's protocol, inside of your program.
+//! Runs the nodes of the `ottla` binary and of the `ottla` library. Depend on the crate `ottla`, which exports the
+//! public part of this one.
 //!
-//! ```
-//! let cluster = ottla_embedded::Cluster::builder().topic("orders:6").start()?;
-//! let bootstrap_servers = cluster.bootstrap_servers();
-//! # Ok::<(), ottla_embedded::Error>(())
-//! ```
-//!
-//! Begin with [`Cluster`] and its [`Builder`]. [`Supervisor`] is the same for a caller with a runtime of its own, such
-//! as the program `ottla`. The crate `ottla` exports all of this, too.
-//!
+//! [`Cluster`] and its [`Builder`] are the library's API. [`Supervisor`] does the work for them and for the binary.
 //! Inside, `nodes` starts and stops the nodes, `faults` changes the requests of clients, and `controls` is the HTTP
-//! API. `typed_controls` has its calls as methods.
+//! API of the test controls. `typed_controls` offers its calls as methods.
 #![cfg(not(schedules))]
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![warn(clippy::unwrap_used, missing_docs)]
@@ -20,18 +13,19 @@ mod cluster;
 mod controls;
 mod error;
 mod faults;
+mod mode;
 mod nodes;
 mod supervisor;
 mod test_defaults;
 mod typed_controls;
 
 pub use builder::{Builder, MAX_BROKERS, MAX_CONTROLLERS, parse_topic};
-pub use cluster::Cluster;
+pub use cluster::{AsyncCluster, Cluster};
 pub use controls::random_seed;
 pub use error::Error;
+pub use mode::{Async, Blocking, Mode};
 pub use nodes::{NodeAction, NodeState, NodeStatus};
-pub use ottla_node::broker::NodeError;
-pub use ottla_types::ErrorCode;
-pub use supervisor::Supervisor;
+pub use ottla_types::{ErrorCode, NodeId, PartitionId};
+pub use supervisor::{BinaryOptions, Supervisor};
 pub use test_defaults::add_test_defaults;
 pub use typed_controls::{Fault, Group, GroupMember, GroupWait, LoggedRequest, Placement, Rule};

@@ -1,11 +1,13 @@
-//! A cluster for callers with a runtime of their own.
+//! Runs the nodes for `Cluster` and for the `ottla` binary. This is not part of the library's public API.
 
 use crate::builder::Builder;
 use crate::controls::Controls;
 use crate::error::Error;
 use crate::nodes::{NodeAction, NodeStatus, Nodes};
+use ottla_node::broker::NodeOptions;
+use ottla_node::logging::Logging;
 use ottla_types::NodeId;
-use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 /// Runs the nodes of a [`Builder`] and their control API. Its tasks run on the runtime that has prepared it, and the
@@ -15,17 +17,28 @@ pub struct Supervisor {
     controls: Option<Controls>,
 }
 
-impl Builder {
-    /// Opens the ports and prepares the directories, on the caller's tokio runtime. No node runs yet.
-    pub async fn prepare(self) -> Result<Supervisor, Error> {
-        let socket = Controls::bind(&self.controls)?;
-        let nodes = Arc::new(Nodes::prepare(self).await?);
-        let controls = socket.map(|socket| Controls::new(socket, nodes.clone())).transpose()?;
-        Ok(Supervisor { nodes, controls })
-    }
+/// The options that only the `ottla` binary sets.
+#[derive(Default)]
+pub struct BinaryOptions {
+    /// Runs only this node, which may belong to a cluster elsewhere. Its configuration replaces the builder's brokers,
+    /// controllers, ports, directory and settings.
+    pub node: Option<NodeOptions>,
+    /// The logging whose levels clients can change. The nodes write to the process's `tracing` subscriber.
+    pub logging: Option<Arc<Logging>>,
+    /// Runs each node of a cluster as a process of this binary. The test controls, chaos and fixtures need the nodes in
+    /// this process, so this has no effect with them.
+    pub program: Option<PathBuf>,
 }
 
 impl Supervisor {
+    /// Opens the ports and prepares the directories, on the caller's tokio runtime. No node runs yet.
+    pub async fn prepare(builder: Builder, binary: BinaryOptions) -> Result<Supervisor, Error> {
+        let socket = Controls::bind(&builder.controls)?;
+        let nodes = Arc::new(Nodes::prepare(Builder { binary, ..builder }).await?);
+        let controls = socket.map(|socket| Controls::new(socket, nodes.clone())).transpose()?;
+        Ok(Supervisor { nodes, controls })
+    }
+
     /// Starts all nodes. Returns when clients can connect, with the lines by which the first node would announce that.
     pub async fn start(&self) -> Result<Vec<String>, Error> {
         let lines = self.nodes.start().await?;
@@ -63,9 +76,9 @@ impl Supervisor {
         self.nodes.bootstrap_servers()
     }
 
-    /// The address of the web page of a cluster.
-    pub fn web_ui_address(&self) -> Option<SocketAddr> {
-        self.nodes.web_ui_address()
+    /// The address of the web UI that the builder asked for.
+    pub fn web_ui_url(&self) -> Option<String> {
+        self.nodes.web_ui_address().map(|address| format!("http://{address}"))
     }
 
     /// The value for `schema.registry.url`, once the nodes have started.
@@ -84,7 +97,7 @@ impl Supervisor {
     }
 
     pub(crate) async fn control(&self, method: &str, path: &str, json: &str) -> Result<String, Error> {
-        let off = || Error::Option("the control API is off; turn it on with Builder::test_controls".into());
+        let off = || Error::Option("the test controls are off; turn them on with Builder::test_controls".into());
         self.controls.as_ref().ok_or_else(off)?.call(method, path, json).await
     }
 }

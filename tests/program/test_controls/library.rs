@@ -1,11 +1,13 @@
 //! Brokers inside of the test's own process.
 
-use crate::support::TestFolder;
 use crate::support::embedded::{Controlled, connect, read, record, write};
 use crate::support::groups::coordinator;
 use crate::support::waiting::{eventually, wait_until};
+use crate::support::{TestFolder, http};
 use crate::test_controls::actions::join_group;
-use ottla::{Cluster, Error, ErrorCode, Fault, NodeError, NodeState};
+use ottla::{Cluster, Error, ErrorCode, Fault, NodeState};
+use ottla_system::PortReservation;
+use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::process::CommandExt;
@@ -43,22 +45,101 @@ async fn a_cluster_starts_and_stops_inside_of_a_task() {
     }
 }
 
+/// The runtime has one thread, so a wait that blocked it would keep the other task from ever producing.
+#[tokio::test]
+async fn the_other_tasks_of_an_async_test_run_while_it_waits() {
+    let cluster = Cluster::builder()
+        .topic("t")
+        .test_controls()
+        .start_async()
+        .await
+        .unwrap();
+    let rule = cluster.inject(Fault::count().api("Produce")).await.unwrap();
+    let address = cluster.bootstrap_servers();
+    let producing = tokio::spawn(async move { write(&mut connect(&address), "t", &["a=1"]) });
+    assert_eq!(rule.wait(1).await.unwrap(), 1);
+    producing.await.unwrap();
+
+    let resetting = tokio::spawn(async move { cluster.reset().await.map(|()| cluster) });
+    let cluster = resetting.await.unwrap().unwrap();
+    assert!(read(&mut connect(&cluster.bootstrap_servers()), "t", 0).is_empty());
+}
+
+#[test]
+fn a_cluster_tells_the_address_of_its_web_ui() {
+    assert_eq!(Cluster::start().unwrap().web_ui_url(), None);
+    for brokers in [1, 2] {
+        let cluster = Cluster::builder()
+            .brokers(brokers)
+            .topic("orders")
+            .web_ui()
+            .start()
+            .unwrap();
+        let url = cluster.web_ui_url().unwrap();
+        cluster.reset().unwrap();
+        let port = url.strip_prefix("http://127.0.0.1:").unwrap().parse().unwrap();
+        assert!(http::get(("127.0.0.1", port), "/api/topics").1.contains("orders"));
+    }
+}
+
+#[test]
+fn brokers_get_the_configured_ids_and_ports() {
+    let reserved = [(); 2].map(|()| PortReservation::new().unwrap());
+    let ports = [reserved[0].port, 0, reserved[1].port];
+    let cluster = Cluster::builder()
+        .brokers(3)
+        .first_broker_id(0)
+        .ports(&ports)
+        .start()
+        .unwrap();
+    let brokers = advertised_brokers(&cluster.bootstrap_servers());
+    assert_eq!(Vec::from_iter(brokers.keys().copied()), [0, 1, 2]);
+    assert_eq!(brokers[&0], format!("localhost:{}", ports[0]));
+    assert_eq!(brokers[&2], format!("localhost:{}", ports[2]));
+    cluster.kill(0).unwrap();
+    assert!(cluster.kill(3).unwrap_err().to_string().contains("brokers are 0 to 2"));
+}
+
+#[test]
+fn all_brokers_of_a_cluster_get_the_configured_listeners() {
+    let reserved = PortReservation::new().unwrap();
+    let fixed = format!("127.0.0.1:{}", reserved.port);
+    let cluster = Cluster::builder()
+        .brokers(3)
+        .set(
+            "listeners",
+            format!("APPS://{fixed},OTHER://localhost:0,QUORUM://localhost:9093"),
+        )
+        .set("advertised.listeners", format!("APPS://{fixed}"))
+        .set("listener.security.protocol.map", "APPS:PLAINTEXT,OTHER:PLAINTEXT")
+        .set("controller.listener.names", "QUORUM")
+        .set("inter.broker.listener.name", "OTHER")
+        .start()
+        .unwrap();
+    let addresses = Vec::from_iter(advertised_brokers(&fixed).into_values());
+    assert_eq!(addresses.join(","), cluster.bootstrap_servers());
+    assert!(addresses.len() == 3 && addresses[0] == fixed);
+}
+
+/// Returns the address of each broker, as the first of these brokers advertises it.
+fn advertised_brokers(bootstrap_servers: &str) -> BTreeMap<i32, String> {
+    let metadata = connect(bootstrap_servers.split(',').next().unwrap())
+        .metadata()
+        .unwrap();
+    let brokers = metadata.brokers.iter();
+    BTreeMap::from_iter(brokers.map(|broker| (broker.node_id, format!("{}:{}", broker.host, broker.port))))
+}
+
 #[test]
 fn errors_are_typed() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let of_node = |started: Result<Cluster, Error>| match started {
-        Err(Error::Node { id: 1, error }) => error,
+        Err(Error::Node { id: 1, reason }) => reason,
         other => panic!("{other:?}"),
     };
     let start = Cluster::builder;
-    assert!(matches!(
-        *of_node(start().port(taken.local_addr().unwrap().port()).start()),
-        NodeError::Bind { .. }
-    ));
-    assert!(matches!(
-        *of_node(start().topic("a b").start()),
-        NodeError::Topic { .. }
-    ));
+    assert!(of_node(start().port(taken.local_addr().unwrap().port()).start()).contains("already in use"));
+    assert!(of_node(start().topic("a b").start()).contains("topic a b"));
     assert!(matches!(
         start().set("num.partitions", "x").start(),
         Err(Error::Config(_))
@@ -67,6 +148,11 @@ fn errors_are_typed() {
         start().set("num.partition", 3),
         start().brokers(0),
         start().topic("t:x"),
+        start().brokers(3).ports(&[9092, 9093]),
+        start().brokers(3).first_broker_id(98),
+        start().brokers(3).set("broker.id", 5),
+        start().brokers(3).port(9092).set("listeners", "PLAINTEXT://:0"),
+        start().brokers(3).set("advertised.listeners", "PLAINTEXT://proxy:443"),
     ] {
         assert!(matches!(builder.start(), Err(Error::Option(_))));
     }

@@ -42,10 +42,9 @@ impl ClientListeners {
                 tracing::warn!("{key} has no effect in a local cluster, whose nodes have their own listeners");
             }
         }
-        let mut protocols = parse_protocol_map(STANDARD_PROTOCOLS)?;
-        protocols.extend(parse_protocol_map(
-            &settings.remove("listener.security.protocol.map").unwrap_or_default(),
-        )?);
+        let mut protocols = parse_protocol_map(STANDARD_PROTOCOLS).map_err(Error::config)?;
+        let configured = settings.remove("listener.security.protocol.map").unwrap_or_default();
+        protocols.extend(parse_protocol_map(&configured).map_err(Error::config)?);
         protocols.extend([INTER_BROKER, CONTROLLER].map(|name| (name.to_owned(), SecurityProtocol::Plaintext)));
         let mut take = |key, default: &str| entries(&settings.remove(key).unwrap_or_else(|| default.to_owned()));
         let mut internal = take("controller.listener.names", "");
@@ -53,7 +52,7 @@ impl ClientListeners {
         let for_clients = |mut entries: Vec<String>| {
             let name = |entry: &str| entry.split(':').next().unwrap_or_default().to_owned();
             entries.retain(|entry| !internal.iter().any(|it| it.eq_ignore_ascii_case(&name(entry))));
-            parse_listeners(&entries, &protocols, false)
+            parse_listeners(&entries, &protocols, false).map_err(Error::config)
         };
         let listeners = for_clients(take("listeners", "PLAINTEXT://localhost:0"))?;
         let advertised = for_clients(take("advertised.listeners", ""))?;
@@ -113,16 +112,21 @@ impl ClientListeners {
                 port,
                 ..listener.clone()
             };
-            let mut hosts = self.advertised.iter().chain([&listener]);
-            let host = hosts.find(|it| it.listener == listener.listener && !it.is_everywhere());
-            let host = host.and_then(|it| it.host.clone()).or(Some("localhost".into()));
             chosen.advertised.push(Endpoint {
-                host,
+                host: Some(self.advertised_host(&listener)),
                 ..listener.clone()
             });
             chosen.listeners.push(listener);
         }
         Ok(chosen)
+    }
+
+    fn advertised_host(&self, listener: &Endpoint) -> String {
+        let mut candidates = self.advertised.iter().chain([listener]);
+        let named = candidates.find(|it| it.listener == listener.listener && !it.is_everywhere());
+        named
+            .and_then(|it| it.host.clone())
+            .unwrap_or_else(|| "localhost".into())
     }
 }
 

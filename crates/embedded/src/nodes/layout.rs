@@ -34,7 +34,7 @@ pub struct Layout {
 impl Layout {
     /// `is_controlled`: whether the nodes must run in this process.
     pub fn of(builder: &Builder, is_controlled: bool) -> Result<Layout, Error> {
-        if let Some(node) = &builder.node {
+        if let Some(node) = &builder.binary.node {
             let members = vec![single(node.clone(), is_controlled)?];
             return Ok(Layout {
                 members,
@@ -61,6 +61,9 @@ impl Layout {
                     .schema_registry
                     .map(|address| (registry::LISTENERS.into(), address.to_string())),
             );
+            if !builder.page.is_empty() {
+                own.insert(HTTP_LISTENER.into(), format!("{HOST}:0"));
+            }
             own.extend(builder.settings.iter().cloned());
             let members = vec![single(options(builder, &folder, own)?, true)?];
             return Ok(Layout {
@@ -72,7 +75,7 @@ impl Layout {
         check_controllers(&folder, controllers)?;
         let links = Links::default();
         let mut members = cluster(builder, &folder, &links)?;
-        if let Some(program) = builder.program.as_ref().filter(|_| !is_controlled) {
+        if let Some(program) = builder.binary.program.as_ref().filter(|_| !is_controlled) {
             members
                 .iter_mut()
                 .for_each(|member| member.program = Some(program.clone()));
@@ -108,8 +111,8 @@ fn check_size(builder: &Builder, brokers: u16, controllers: u16) -> Result<(), E
 
 /// A node without others in this process. If it `may_restart`, it keeps the ports that the system chooses.
 fn single(mut options: NodeOptions, may_restart: bool) -> Result<Member, Error> {
-    let of_registry = options.config.registry_endpoints()?;
-    let of_page = options.config.http_endpoint()?;
+    let of_registry = options.config.registry_endpoints().map_err(Error::config)?;
+    let of_page = options.config.http_endpoint().map_err(Error::config)?;
     let endpoints = options
         .config
         .listeners
@@ -215,9 +218,13 @@ fn options(builder: &Builder, log_dir: &Path, mut given: Properties) -> Result<N
             .or_insert("1000".into());
     }
     add_test_defaults(&mut given);
-    let mut config = BrokerConfig::from_properties(&given)?;
+    let mut config = BrokerConfig::from_properties(&given).map_err(Error::config)?;
     config.is_temporary = is_temporary;
-    let logging = builder.logging.clone().unwrap_or_else(|| Logging::detached().into());
+    let logging = builder
+        .binary
+        .logging
+        .clone()
+        .unwrap_or_else(|| Logging::detached().into());
     let mut options = NodeOptions::new(config, logging);
     options.busy_timeout = BUSY_TIMEOUT;
     options.workers = options.workers.min(MAX_WORKERS);
@@ -229,11 +236,11 @@ fn options(builder: &Builder, log_dir: &Path, mut given: Properties) -> Result<N
 /// The program only warns of unknown settings, as Kafka does. A library has no place for that, and a test would prove
 /// nothing.
 pub fn check_keys(builder: &Builder, members: &[Member]) -> Result<(), Error> {
-    let first = members.first().filter(|_| builder.node.is_none());
+    let first = members.first().filter(|_| builder.binary.node.is_none());
     let unknown = first
         .map(|member| member.config().unknown_keys().join(", "))
         .unwrap_or_default();
-    match &builder.logging {
+    match &builder.binary.logging {
         _ if unknown.is_empty() => {}
         Some(_) => tracing::warn!("unknown configuration keys are ignored: {unknown}"),
         None => return Err(Error::Option(format!("unknown configuration keys: {unknown}"))),

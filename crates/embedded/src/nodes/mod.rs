@@ -127,7 +127,7 @@ impl Nodes {
             fixtures_dir: builder.fixtures_dir,
             snapshots: Mutex::default(),
             advances: Mutex::default(),
-            resets: (has_faults || builder.node.is_none()).then(Arc::default),
+            resets: (has_faults || builder.binary.node.is_none()).then(Arc::default),
             changing: tokio::sync::Mutex::new(false),
             ending: watch::Sender::default(),
             scratch,

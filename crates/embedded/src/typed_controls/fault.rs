@@ -1,22 +1,25 @@
 //! Faults, and the rules that inject them.
 
 use crate::cluster::Cluster;
-use crate::error::Error;
-use crate::typed_controls::{WAIT_TIMEOUT, parse};
+use crate::mode::{Blocking, Mode};
+use crate::typed_controls::{WAIT_TIMEOUT, ignore, parse};
 use ottla_types::{ErrorCode, NodeId, PartitionId};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// What happens to which requests. By default it happens once, to the next request of any client.
+/// Describes a fault, and the requests that it affects. By default, it affects only the next request of any client.
+///
+/// # Examples
 ///
 /// ```
-/// use ottla_embedded::{Cluster, ErrorCode, Fault};
+/// # use ottla_embedded as ottla;
+/// use ottla::{Cluster, ErrorCode, Fault};
 ///
 /// let cluster = Cluster::builder().test_controls().start()?;
 /// let rule = cluster.inject(Fault::error(ErrorCode::NotLeaderOrFollower).api("Produce").topic("orders").times(2))?;
 /// assert_eq!(rule.hits()?, 0);
-/// # Ok::<(), ottla_embedded::Error>(())
+/// # Ok::<(), ottla::Error>(())
 /// ```
 #[derive(Clone, Debug)]
 #[must_use]
@@ -126,8 +129,8 @@ impl Fault {
 
 /// An injected fault. It stays until it is removed, or until the next [`clear`](Cluster::clear) or reset.
 #[derive(Debug)]
-pub struct Rule<'a> {
-    cluster: &'a Cluster,
+pub struct Rule<'a, M: Mode = Blocking> {
+    cluster: &'a Cluster<M>,
     path: String,
 }
 
@@ -137,43 +140,43 @@ struct RuleState {
     hits: u64,
 }
 
-impl Cluster {
+impl<M: Mode> Cluster<M> {
     /// Adds a rule. This needs [`test_controls`](crate::Builder::test_controls).
-    pub fn inject(&self, fault: Fault) -> Result<Rule<'_>, Error> {
-        let RuleState { id, .. } = parse(&self.control("POST", "/faults", &fault.0.to_string())?)?;
-        Ok(Rule {
-            cluster: self,
-            path: format!("/faults/{id}"),
+    pub fn inject(&self, fault: Fault) -> M::Output<'_, Rule<'_, M>> {
+        self.call("POST", "/faults", &fault.0.to_string(), |json| {
+            let RuleState { id, .. } = parse(&json)?;
+            Ok(Rule {
+                cluster: self,
+                path: format!("/faults/{id}"),
+            })
         })
     }
 
     /// Removes all rules, and releases the requests that they hold.
-    pub fn remove_rules(&self) -> Result<(), Error> {
-        self.control("DELETE", "/faults", "").map(drop)
+    pub fn remove_rules(&self) -> M::Output<'_, ()> {
+        self.call("DELETE", "/faults", "", ignore)
     }
 }
 
-impl Rule<'_> {
-    /// How many requests have met the fault.
-    pub fn hits(&self) -> Result<u64, Error> {
+impl<'a, M: Mode> Rule<'a, M> {
+    /// Returns the number of requests that the fault has affected.
+    pub fn hits(&self) -> M::Output<'a, u64> {
         self.wait_within(0, Duration::ZERO)
     }
 
     /// Waits up to 30 seconds for this many hits, and returns their number. The error shows the closest requests.
-    pub fn wait(&self, hits: u64) -> Result<u64, Error> {
+    pub fn wait(&self, hits: u64) -> M::Output<'a, u64> {
         self.wait_within(hits, WAIT_TIMEOUT)
     }
 
     /// Like `wait`, with another timeout.
-    pub fn wait_within(&self, hits: u64, timeout: Duration) -> Result<u64, Error> {
-        let state: RuleState =
-            self.cluster
-                .get(&format!("{}?hits={hits}&wait_ms={}", self.path, timeout.as_millis()))?;
-        Ok(state.hits)
+    pub fn wait_within(&self, hits: u64, timeout: Duration) -> M::Output<'a, u64> {
+        let target = format!("{}?hits={hits}&wait_ms={}", self.path, timeout.as_millis());
+        self.cluster.get(&target, |state: RuleState| Ok(state.hits))
     }
 
     /// Removes the rule, and releases the requests that it holds.
-    pub fn remove(self) -> Result<(), Error> {
-        self.cluster.control("DELETE", &self.path, "").map(drop)
+    pub fn remove(self) -> M::Output<'a, ()> {
+        self.cluster.call("DELETE", &self.path, "", ignore)
     }
 }

@@ -1,7 +1,7 @@
 //! Waits for groups.
 
 use crate::cluster::Cluster;
-use crate::error::Error;
+use crate::mode::{Blocking, Mode};
 use crate::typed_controls::WAIT_TIMEOUT;
 use ottla_text::percent::encode;
 use serde::Deserialize;
@@ -10,8 +10,8 @@ use std::time::Duration;
 /// The conditions for which a test waits, as in `cluster.group("billing").members(2).lag(0).wait()`.
 #[derive(Debug)]
 #[must_use]
-pub struct GroupWait<'a> {
-    cluster: &'a Cluster,
+pub struct GroupWait<'a, M: Mode = Blocking> {
+    cluster: &'a Cluster<M>,
     target: String,
 }
 
@@ -39,9 +39,9 @@ pub struct GroupMember {
     pub partitions: Vec<String>,
 }
 
-impl Cluster {
+impl<M: Mode> Cluster<M> {
     /// Begins to describe a wait for this group. Without conditions, the group only has to exist.
-    pub fn group(&self, id: &str) -> GroupWait<'_> {
+    pub fn group(&self, id: &str) -> GroupWait<'_, M> {
         GroupWait {
             cluster: self,
             target: format!("/groups/{}?", encode(id)),
@@ -49,7 +49,7 @@ impl Cluster {
     }
 }
 
-impl GroupWait<'_> {
+impl<'a, M: Mode> GroupWait<'a, M> {
     /// It is in this state, such as `Stable` or `Empty`.
     pub fn state(self, name: &str) -> Self {
         self.with("state", name)
@@ -71,13 +71,13 @@ impl GroupWait<'_> {
     }
 
     /// Waits up to 30 seconds. The error shows the state of the group.
-    pub fn wait(self) -> Result<Group, Error> {
+    pub fn wait(self) -> M::Output<'a, Group> {
         self.wait_within(WAIT_TIMEOUT)
     }
 
     /// Like `wait`, with another timeout.
-    pub fn wait_within(self, timeout: Duration) -> Result<Group, Error> {
-        self.cluster.get(&self.with("wait_ms", timeout.as_millis()).target)
+    pub fn wait_within(self, timeout: Duration) -> M::Output<'a, Group> {
+        self.cluster.get(&self.with("wait_ms", timeout.as_millis()).target, Ok)
     }
 
     fn with(mut self, name: &str, value: impl ToString) -> Self {

@@ -8,6 +8,7 @@ pub use group::{Group, GroupMember, GroupWait};
 
 use crate::cluster::Cluster;
 use crate::error::Error;
+use crate::mode::Mode;
 use ottla_text::percent::encode;
 use ottla_types::{NodeId, PartitionId};
 use serde::Deserialize;
@@ -62,96 +63,107 @@ struct Journal {
     requests: Vec<LoggedRequest>,
 }
 
-/// These need [`test_controls`](crate::Builder::test_controls). Each returns once it is in effect.
-impl Cluster {
-    /// The partitions of a topic, in order.
-    pub fn topic(&self, name: &str) -> Result<Vec<Placement>, Error> {
-        Ok(self.get::<Topic>(&format!("/topics/{}", encode(name)))?.partitions)
+/// These methods need [`Builder::test_controls`](crate::Builder::test_controls). Each one completes when its change is
+/// in effect.
+impl<M: Mode> Cluster<M> {
+    /// Returns the partitions of a topic, in order.
+    pub fn topic(&self, name: &str) -> M::Output<'_, Vec<Placement>> {
+        self.get(
+            &format!("/topics/{}", encode(name)),
+            |topic: Topic| Ok(topic.partitions),
+        )
     }
 
     /// Waits up to 30 seconds until each partition has a leader, and this many in-sync replicas.
-    pub fn wait_for_isr(&self, topic: &str, count: usize) -> Result<Vec<Placement>, Error> {
+    pub fn wait_for_isr(&self, topic: &str, count: usize) -> M::Output<'_, Vec<Placement>> {
         let target = format!(
             "/topics/{}?isr={count}&wait_ms={}",
             encode(topic),
             WAIT_TIMEOUT.as_millis()
         );
-        Ok(self.get::<Topic>(&target)?.partitions)
+        self.get(&target, |topic: Topic| Ok(topic.partitions))
     }
 
-    /// The leader of a partition.
-    pub fn leader(&self, topic: &str, partition: PartitionId) -> Result<NodeId, Error> {
-        let leader = self
-            .topic(topic)?
-            .get(partition as usize)
-            .and_then(|placement| placement.leader);
-        leader.ok_or_else(|| Error::NotFound(format!("{topic}-{partition} has no leader")))
+    /// Returns the leader of a partition.
+    pub fn leader(&self, topic: &str, partition: PartitionId) -> M::Output<'_, NodeId> {
+        let missing = Error::NotFound(format!("{topic}-{partition} has no leader"));
+        self.get(&format!("/topics/{}", encode(topic)), move |topic: Topic| {
+            let placement = topic.partitions.get(partition as usize);
+            placement.and_then(|placement| placement.leader).ok_or(missing)
+        })
     }
 
-    /// The latest requests of clients, oldest first.
-    pub fn journal(&self) -> Result<Vec<LoggedRequest>, Error> {
-        Ok(self.get::<Journal>("/requests")?.requests)
+    /// Returns the latest requests of clients, oldest first.
+    pub fn journal(&self) -> M::Output<'_, Vec<LoggedRequest>> {
+        self.get("/requests", |journal: Journal| Ok(journal.requests))
     }
 
-    /// Lets this broker lead, or any other one.
-    pub fn move_leader(&self, topic: &str, partition: PartitionId, to: Option<NodeId>) -> Result<(), Error> {
+    /// Moves the leadership of a partition to this broker, or with `None` to any other broker.
+    pub fn move_leader(&self, topic: &str, partition: PartitionId, to: Option<NodeId>) -> M::Output<'_, ()> {
         self.post(
             "/actions/move-leader",
             json!({"topic": topic, "partition": partition, "to": to}),
         )
     }
 
-    /// Lets another broker coordinate a group.
-    pub fn move_group_coordinator(&self, group: &str) -> Result<(), Error> {
+    /// Moves the coordinator of a group to another broker.
+    pub fn move_group_coordinator(&self, group: &str) -> M::Output<'_, ()> {
         self.post("/actions/move-coordinator", json!({"group": group}))
     }
 
-    /// Lets another broker coordinate a transactional id.
-    pub fn move_transaction_coordinator(&self, id: &str) -> Result<(), Error> {
+    /// Moves the coordinator of a transactional id to another broker.
+    pub fn move_transaction_coordinator(&self, id: &str) -> M::Output<'_, ()> {
         self.post("/actions/move-coordinator", json!({"transactional_id": id}))
     }
 
     /// Removes the members with this client id, or all, as after their session timeout.
-    pub fn evict_members(&self, group: &str, client_id: Option<&str>) -> Result<(), Error> {
+    pub fn evict_members(&self, group: &str, client_id: Option<&str>) -> M::Output<'_, ()> {
         self.post("/actions/evict-member", json!({"group": group, "client_id": client_id}))
     }
 
     /// Aborts the transaction of this transactional id, and fences its producer.
-    pub fn fence_producer(&self, id: &str) -> Result<(), Error> {
+    pub fn fence_producer(&self, id: &str) -> M::Output<'_, ()> {
         self.post("/actions/fence-producer", json!({"transactional_id": id}))
     }
 
     /// Compacts all records of a topic.
-    pub fn compact(&self, topic: &str) -> Result<(), Error> {
+    pub fn compact(&self, topic: &str) -> M::Output<'_, ()> {
         self.post("/actions/compact", json!({"topic": topic}))
     }
 
     /// Keeps a copy of all data under this name.
-    pub fn snapshot(&self, name: &str) -> Result<(), Error> {
-        self.control("PUT", &format!("/snapshots/{}", encode(name)), "")
-            .map(drop)
+    pub fn snapshot(&self, name: &str) -> M::Output<'_, ()> {
+        self.call("PUT", &format!("/snapshots/{}", encode(name)), "", ignore)
     }
 
     /// Like a reset, but returns to this snapshot.
-    pub fn restore(&self, name: &str) -> Result<(), Error> {
+    pub fn restore(&self, name: &str) -> M::Output<'_, ()> {
         self.post(&format!("/snapshots/{}/restore", encode(name)), json!({}))
     }
 
     /// Saves a snapshot as a fixture, below the [`fixtures_dir`](crate::Builder::fixtures_dir).
-    pub fn save(&self, name: &str, directory: impl AsRef<Path>) -> Result<(), Error> {
+    pub fn save(&self, name: &str, directory: impl AsRef<Path>) -> M::Output<'_, ()> {
         self.post(
             &format!("/snapshots/{}/save", encode(name)),
             json!({"directory": directory.as_ref().to_str()}),
         )
     }
 
-    fn get<T: DeserializeOwned>(&self, target: &str) -> Result<T, Error> {
-        parse(&self.control("GET", target, "")?)
+    fn get<'a, R: DeserializeOwned, T: 'a>(
+        &'a self,
+        target: &str,
+        finish: impl FnOnce(R) -> Result<T, Error> + Send + 'a,
+    ) -> M::Output<'a, T> {
+        self.call("GET", target, "", |json| finish(parse(&json)?))
     }
 
-    fn post(&self, path: &str, body: Value) -> Result<(), Error> {
-        self.control("POST", path, &body.to_string()).map(drop)
+    fn post(&self, path: &str, body: Value) -> M::Output<'_, ()> {
+        self.call("POST", path, &body.to_string(), ignore)
     }
+}
+
+fn ignore(_response: String) -> Result<(), Error> {
+    Ok(())
 }
 
 fn parse<T: DeserializeOwned>(json: &str) -> Result<T, Error> {
