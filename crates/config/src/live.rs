@@ -112,6 +112,9 @@ impl LiveConfig {
         let mut config = self.clone();
         config.for_all = config.keep_usable(for_all, false, &mut warnings);
         config.for_this = config.keep_usable(for_this, true, &mut warnings);
+        if self.is_without_dynamic_configs() && config.is_without_dynamic_configs() {
+            return Update { config, warnings };
+        }
         let combined = config.combined(&mut warnings).or_else(|_| {
             config.drop_conflicts(&mut warnings);
             config.combined(&mut Vec::new())
@@ -129,6 +132,10 @@ impl LiveConfig {
         };
         config.resolved.retain(|text, _| is_in_use(text));
         Update { config, warnings }
+    }
+
+    fn is_without_dynamic_configs(&self) -> bool {
+        self.for_all.is_empty() && self.for_this.is_empty()
     }
 
     /// The properties file with both levels of dynamic configs on top.

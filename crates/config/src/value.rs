@@ -48,8 +48,10 @@ impl Value {
             ValueType::Long => trimmed.parse().ok().map(Value::Long),
             ValueType::Double => double(trimmed).map(Value::Double),
         };
-        let type_name = format!("{:?}", key.kind).to_uppercase();
-        parsed.ok_or_else(|| ConfigError::value(key.name, text, &format!("Not a number of type {type_name}")))
+        parsed.ok_or_else(|| {
+            let type_name = format!("{:?}", key.kind).to_uppercase();
+            ConfigError::value(key.name, text, &format!("Not a number of type {type_name}"))
+        })
     }
 
     pub fn is_null(&self) -> bool {

@@ -14,7 +14,8 @@ pub struct Values(HashMap<&'static str, Value>);
 impl Values {
     /// Parses the keys of a table from `given`. Keys that are not set get their defaults.
     pub fn parse(table: impl Iterator<Item = &'static Key>, given: &Properties) -> Result<Values, ConfigError> {
-        let mut values = HashMap::new();
+        let table = Vec::from_iter(table);
+        let mut values = HashMap::with_capacity(table.len());
         for key in table {
             let value = match given.get(key.name) {
                 Some(text) => key.parse(text)?,
