@@ -195,7 +195,8 @@ impl RaftWriter {
         };
         if let Some(Leader { id, epoch, address }) = &leader {
             let Address { host, port } = address;
-            let address = format!("{host}:{port}");
+            // The address of a single node's own controller is only a placeholder, at which nothing listens.
+            let address = self.term.is_none().then(|| format!("{host}:{port}"));
             tracing::info!(target: STATE, controller = id, epoch, address, "Controller elected");
         }
         shared.set_leader(epoch, leader);
