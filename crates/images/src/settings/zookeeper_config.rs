@@ -55,7 +55,9 @@ pub fn convert_to_kraft(given: &mut Properties) -> Option<String> {
             .or_insert_with(|| "PLAINTEXT://:9092".to_owned());
     }
     (had_zookeeper && alone).then(|| {
-        "zookeeper.connect is ignored: this broker needs no ZooKeeper, and runs as a single-node cluster".to_owned()
+        "zookeeper.connect is ignored: this broker needs no ZooKeeper, and runs as a single-node cluster. To form one \
+         cluster from several brokers, configure them for KRaft"
+            .to_owned()
     })
 }
 
