@@ -2,6 +2,7 @@
 
 import shutil
 import time
+from urllib.request import Request, urlopen
 
 from confluent_kafka import Consumer, Producer
 
@@ -42,6 +43,29 @@ def bench_against_kfake(bench):
         return {"start": start, "memory": memory}
 
     bench.compare(measure, {"kfake": "kfake", "Ottla": "ottla"})
+
+
+def bench_test_mode(bench):
+    """The rows `start-memory`, `reset` and `second-member`."""
+
+    def measure_start(name):
+        peer = bench.peer(name)
+        if name != "kfake":
+            peer.nodes[0].flags = "--memory"
+        start = milliseconds(peer.start)
+        peer.stop()
+        return {"start-memory": start}
+
+    bench.compare(measure_start, {"kfake": "kfake", "Ottla": "ottla"})
+    peer = bench.peer()
+    node = peer.nodes[0]
+    node.flags = "--memory --test-controls=127.0.0.1:$second_port"
+    peer.start()
+    reset = Request(f"http://127.0.0.1:{node.second_port}/v1/reset", b"{}", {"Content-Type": "application/json"})
+    for _ in range(bench.options.rounds):
+        memory_after_first_clients(peer)
+        figures = {"second-member": wait_of_second_member(peer)}
+        bench.record("Ottla", figures | {"reset": milliseconds(lambda: urlopen(reset).close())})
 
 
 def bench_partitions(bench):
@@ -110,6 +134,20 @@ def memory_after_first_clients(peer):
         wait_until(has_all, "the group has read all records")
         consumer.commit(asynchronous=False)
         return peer.memory()
+
+
+def wait_of_second_member(peer):
+    config = peer.client_config({"group.id": "pair", "group.protocol": "consumer"})
+    with Consumer(config) as first, Consumer(config) as second:
+
+        def join(consumer):
+            consumer.subscribe(["first"])
+            while not consumer.assignment():
+                first.poll(0.001)
+                second.poll(0.001)
+
+        join(first)
+        return milliseconds(join, second)
 
 
 def idle_percent(peer, seconds):
