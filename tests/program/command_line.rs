@@ -169,7 +169,7 @@ fn the_file_of_a_broker_with_zookeeper_is_refused() {
 }
 
 #[test]
-fn new_groups_wait_for_more_members_only_with_a_file_and_data_on_disk() {
+fn groups_do_not_wait_in_the_test_modes() {
     const DELAY: &str = "group.initial.rebalance.delay.ms";
     let folder = TestFolder::make();
     let (empty, set) = (folder.join("empty.properties"), folder.join("set.properties"));
@@ -177,19 +177,22 @@ fn new_groups_wait_for_more_members_only_with_a_file_and_data_on_disk() {
     fs::write(&set, format!("{DELAY}=7")).unwrap();
     let empty = empty.to_str().unwrap();
     let set = set.to_str().unwrap();
-    for (arguments, expected, interval) in [
-        (vec![], 0, 1000),
-        (vec![empty, "--format"], 3000, 1000),
-        (vec![empty, "--memory"], 0, 0),
-        (vec![set, "--memory"], 7, 0),
+    for (arguments, expected, interval, heartbeat) in [
+        (vec![], 0, 1000, 5000),
+        (vec![empty, "--format"], 3000, 1000, 5000),
+        (vec![empty, "--test-controls=127.0.0.1:0"], 0, 0, 100),
+        (vec![empty, "--memory"], 0, 0, 100),
+        (vec![set, "--memory"], 7, 0, 100),
     ] {
         let start = Start::on(&folder.join("data"));
         let broker = start.arguments(&arguments).start();
         let configs = tool::ask(broker.port, "configs --describe --broker 1 --all");
         assert!(configs.contains(&format!("  {DELAY}={expected} ")), "{arguments:?}");
         for kind in ["consumer", "share", "streams"] {
-            let setting = format!("  group.{kind}.assignment.interval.ms={interval} ");
-            assert!(configs.contains(&setting), "{arguments:?}, {kind}");
+            for (name, value) in [("assignment", interval), ("heartbeat", heartbeat)] {
+                let setting = format!("  group.{kind}.{name}.interval.ms={value} ");
+                assert!(configs.contains(&setting), "{arguments:?}: {setting}");
+            }
         }
     }
 }
