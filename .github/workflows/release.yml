@@ -94,7 +94,8 @@ jobs:
         run: |
           python3 -m venv venv && venv/bin/pip install --no-index --find-links . ottla
           venv/bin/python -c 'import ottla; ottla.Broker(topics=["orders"]).clear()'
-          npm install --prefix . --save-optional ./*.tgz
+          npm install --prefix . --save-optional ./ottla-*-*.tgz
+          npm install --prefix . --save-dev ./ottla-[0-9]*.tgz
           node --eval 'require("ottla").start({ topics: ["orders"] }).then(broker => broker.clear())'
           echo 'class Start { public static void main(String[] args) { try (var broker = ottla.junit.OttlaBroker.start()) { broker.clear(); } } }' >Start.java
           java --class-path ottla-junit-*.jar Start.java

@@ -35,6 +35,10 @@ CONDA = {"cargo-deny": "cargo-deny", "helm": "kubernetes-helm=4.2", "mdbook": "m
 CONDA |= {"docker-compose": "docker-compose", "prometheus": "prometheus"}
 CONDA |= {"gradle": "gradle=9.2"}
 os.environ["PATH"] += ":/usr/sbin:/sbin" + "".join(f":{TOOLS}-{name}/bin" for name in CONDA)
+# The oldest runtimes of the test libraries. They stay off the PATH, so that other tests never get them by accident.
+OLD_RUNTIMES = {"python-3.11": "python=3.11", "node-22": "nodejs=22"}
+CONDA |= OLD_RUNTIMES
+PROBES |= {name: f"test -d '{TOOLS}-{name}/bin'" for name in OLD_RUNTIMES}
 
 
 def missing(*names):
@@ -46,6 +50,11 @@ def missing(*names):
         return absent
     absent = [name for name in names if not _provide(name)]
     return [f"{name} (Debian package {DEBIAN[name]})" if name in DEBIAN else name for name in absent]
+
+
+def path_with(runtime):
+    """Returns a PATH on which one of OLD_RUNTIMES comes first."""
+    return f"{TOOLS}-{runtime}/bin:{os.environ['PATH']}"
 
 
 _fetch_kafka_once = functools.cache(fetch_kafka)

@@ -21,6 +21,7 @@ import pytest
 import yaml
 
 from harness import ROOT, Process, free_port, ottla, run
+from harness.prerequisites import path_with
 from harness.settings import read_properties
 from support.containers import PODMAN_NEEDS, Podman
 from support.releases import FIRST_RELEASE, IMAGE, OWNER, copy_sources, prepare
@@ -143,11 +144,10 @@ def test_tags_of_a_wheel_say_what_its_program_needs():
 @pytest.mark.parametrize("lines", ["published", "built"])
 def test_npm_line_installs_a_broker_and_its_lock_file_fits_other_platforms(release, npm, lines):
     line = {"published": published_lines, "built": lines_for_built_packages}[lines](release.clone)["npm"]
-    for directory, options in (Path("windows"), "--os win32 --cpu x64"), (Path(), ""):
-        directory.mkdir(exist_ok=True)
-        (directory / "package.json").write_text("{}")
-        run("sh -c", [f"{line} {options}"], cwd=directory, env=npm | {"PACKAGES": release.packages("npm")})
+    env = npm | {"PACKAGES": release.packages("npm")}
+    install_with_npm(line, "windows", env | {"npm_config_os": "win32"}, check=False)
     assert [package.name for package in Path("windows/node_modules").glob("ottla*")] == ["ottla"]
+    install_with_npm(line, ".", env)
     run("node --eval", [NODE])
 
     for system, cpu, program in ("darwin", "arm64", "macos"), ("linux", "arm64", "aarch64"), ("win32", "x64", None):
@@ -163,6 +163,28 @@ def test_npm_line_installs_a_broker_and_its_lock_file_fits_other_platforms(relea
     # These node_modules are now those of another platform.
     assert "npm install --include=optional" in run("node --eval", [NODE], check=False).stderr
     run("node --eval", [NODE], env={"OTTLA_BINARY": ottla()})
+
+
+@pytest.mark.needs("npm", "node-22")
+def test_npm_line_for_packages_of_one_platform_skips_nothing_silently(release, npm):
+    line = lines_for_built_packages(release.clone)["npm"]
+
+    def install(name, target, **options):
+        """Installs on Node.js 22 from a directory in the project, as the guide suggests."""
+        run("install -D", release.tools / "launcher", f"{name}/programs/{target}")
+        Path(name, "vendor").mkdir()
+        run(release.clone / "packages/npm/pack", f"programs {VERSION} vendor", ROOT / "NOTICE", cwd=name)
+        return install_with_npm(line, name, npm | {"PACKAGES": "./vendor", "PATH": path_with("node-22")}, **options)
+
+    here = f"linux-{run('node --print process.arch').stdout.strip()}"
+    assert "EBADENGINE" not in install("native", here).stderr
+    colleague = Path("native").rename("colleague")
+    run("npm ci --os win32", cwd=colleague, env=npm)
+    run("npm ci", cwd=colleague, env=npm)
+    run("node --eval", [NODE], cwd=colleague)
+
+    foreign = install("foreign", "darwin-arm64", check=False)
+    assert foreign.returncode != 0 and re.search(ADVICE, foreign.stderr)
 
 
 @pytest.mark.slow
@@ -367,6 +389,12 @@ def try_action(clone, env):
         run(tool, "--create --topic orders --bootstrap-server", outputs["bootstrap-servers"])
     finally:
         psutil.Process(int(outputs["pid"])).kill()
+
+
+def install_with_npm(line, directory, env, check=True):
+    Path(directory).mkdir(exist_ok=True)
+    Path(directory, "package.json").write_text('{"type": "module"}')
+    return run("sh -c", [line], cwd=directory, env=env, check=check)
 
 
 def python(code, path, check=True, **env):

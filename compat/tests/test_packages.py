@@ -18,6 +18,7 @@ import pytest
 import requests
 
 from harness import COMPAT, ROOT, Node, free_port, ottla, run
+from harness.prerequisites import path_with
 from harness.settings import read_properties
 from support import require, slow, switching
 from support.licenses import assert_has_licenses
@@ -40,6 +41,28 @@ arm_build = pytest.mark.parametrize("packages", [slow("release")], indirect=True
 def test_wheel_passes_its_tests_and_recipes(packages):
     install_python(find(packages, f"*_{MACHINE}.whl"))
     run("venv/bin/python -m pytest -q tests", write_recipes(".py"), timeout=300)
+
+
+@pytest.mark.needs("python-3.11")
+@pytest.mark.parametrize("packages", ["libraries"], indirect=True)
+@pytest.mark.parametrize("version", ["7.0", slow("8.0")])
+def test_wheel_works_on_python_3_11_with_an_old_pytest(packages, version, monkeypatch):
+    monkeypatch.setenv("PATH", path_with("python-3.11"))
+    run("python3 -m venv venv")
+    run(f"venv/bin/pip install pytest~={version}.0 kafka-python", find(packages, "*.whl"))
+    output = run("venv/bin/pytest", shutil.copy(SOURCES / "python/tests/test_orders.py", "."), timeout=300).stdout
+    assert re.search(rf"Python 3\.11\.\d+, pytest-{version}", output)
+
+
+@pytest.mark.needs("node-22")
+@pytest.mark.parametrize("packages", ["libraries"], indirect=True)
+def test_npm_package_works_on_node_22(packages, monkeypatch):
+    monkeypatch.setenv("PATH", path_with("node-22"))
+    monkeypatch.setenv("npm_config_engine_strict", "true")
+    assert run("node --version").stdout.startswith("v22.")
+    install_npm(packages)
+    run("node --test --test-reporter spec", write_recipes(".test.js"), timeout=300)
+    run("node tests/lifecycle.js", timeout=60)
 
 
 @all_builds
@@ -359,8 +382,8 @@ def install_python(*wheels):
 
 def install_npm(packages, tools=""):
     options = "--prefix . --no-audit --no-fund --ignore-scripts --prefer-offline"
-    run("npm install --save-optional", list(packages.glob("*.tgz")), options)
-    run("npm install kafkajs@2.2.4", tools, options)
+    run("npm install --save-optional", list(packages.glob("ottla-*-*.tgz")), options)
+    run("npm install --save-dev kafkajs@2.2.4", find(packages, "ottla-[0-9]*.tgz"), tools, options)
     shutil.copytree(SOURCES / "npm/tests", "tests")
 
 

@@ -17,6 +17,9 @@ import zipfile
 # A manylinux wheel may link with these, because every distribution with glibc has them.
 BASE_LIBRARIES = re.compile(r"(libc|libm|libdl|librt|libpthread|libgcc_s|ld-linux-[\w-]+)\.so\.\d")
 LC_BUILD_VERSION = 0x32
+# A test library must run on the Python of the project that it tests, whose other dependencies may have no wheels for
+# the latest one. Keep `target-version` in ruff.toml the same.
+MINIMUM_PYTHON = "3.11"
 
 
 def main(program, version, machine, folder, *licenses):
@@ -32,7 +35,7 @@ def main(program, version, machine, folder, *licenses):
     files[f"{about}/METADATA"] = (
         f"Metadata-Version: 2.1\nName: ottla\nVersion: {version}\n"
         "Summary: A Kafka broker for tests, without Docker and Java\n"
-        "License: Apache-2.0\nRequires-Python: >=3.15\n"
+        f"License: Apache-2.0\nRequires-Python: >={MINIMUM_PYTHON}\n"
     ).encode()
     tags = "".join(f"Tag: py3-none-{platform}\n" for platform in platforms)
     is_pure = "false" if program else "true"

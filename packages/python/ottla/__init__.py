@@ -10,6 +10,8 @@
 The pytest fixture `ottla` is such a broker, shared by the whole test run. `empty_ottla` also clears it first.
 """
 
+from __future__ import annotations
+
 import atexit
 import os
 import re

@@ -1,5 +1,7 @@
 """The client of the broker's test controls. Results are the JSON objects of the HTTP API, as dicts."""
 
+from __future__ import annotations
+
 import datetime
 import http.client
 import json
