@@ -10,9 +10,9 @@
 const { spawn } = require('node:child_process')
 const { randomInt } = require('node:crypto')
 const path = require('node:path')
-const { noteStart } = require('./jest-concurrent.js')
+const { noteStart, state: jestState } = require('./jest-concurrent.js')
 const { Controls, OttlaError, Rule, WaitTimeout, fieldsOf } = require('./controls.js')
-const { LEVELS, Log } = require('./log.js')
+const { LEVELS, Log, printSlowRebalances } = require('./log.js')
 const { findProgram } = require('./program.js')
 require('./jest-failures.js')
 
@@ -20,6 +20,9 @@ const READY = /^(?:Ottla node \d+ listens on|The cluster is ready:) (\S+?),?\s/m
 const WEB_UI = /^The web UI is at (\w+:\/\/[^/]+\/)/m
 // All brokers of a process get the same random seed, so that one number repeats the run.
 const randomSeed = randomInt(1_000_000)
+
+// This is for brokers that are never stopped. Jest loads the package again for each file, and has its own hooks.
+if (!jestState) process.once('exit', printSlowRebalances)
 
 class Broker extends Controls {
   #child

@@ -1,30 +1,41 @@
-// Makes a failed Jest test say why, also without the preset. Outside of Jest, this does nothing.
+// Makes a failed or slow Jest test say why, also without the preset. Outside of Jest, this does nothing.
 //
 // Jest tells a test file neither its timeouts nor its failures. So this uses what its runner, jest-circus, keeps in
 // global symbols: the event handlers since Jest 30, and before that only the state.
 'use strict'
+const path = require('node:path')
 const { WaitTimeout, waits } = require('./controls.js')
 const { state } = require('./jest-concurrent.js')
-const { HOOK_TIMEOUT_MS, beginTest, collectLogs, enableReports, sectionsOfLogs } = require('./log.js')
+const { HOOK_TIMEOUT_MS, beginTest, collectLogs, enableReports, printSlowRebalances, sectionsOfLogs } = require('./log.js')
 
 const handlers = globalThis[Symbol.for('EVENT_HANDLERS')]
 
 let isNewTest = false
 
-if (state) enableReports()
+if (state) enableReports(describeTest)
 if (state && handlers) {
   // This comes first, because a later handler sends the result to the reporters.
   handlers.unshift(onEvent)
   handlers.push(afterEvent)
 } else if (state && !state.hasStarted && globalThis.afterEach) {
   beforeEach(beginTest, HOOK_TIMEOUT_MS)
+  afterAll(printSlowRebalances)
   afterEach(async () => {
+    printSlowRebalances()
     if (state.currentlyRunningTest?.errors.length) await collectLogs()
     await explain(state.currentlyRunningTest)
   }, HOOK_TIMEOUT_MS)
 }
 
+function describeTest() {
+  const names = []
+  for (let test = state.currentlyRunningTest; test?.parent; test = test.parent) names.unshift(test.name)
+  const file = globalThis.expect?.getState?.().testPath
+  return [...(file ? [path.relative('', file)] : []), ...names].join(' > ')
+}
+
 function onEvent({ name, test, hook }, { testTimeout }) {
+  if (['test_start', 'test_done', 'run_finish'].includes(name)) printSlowRebalances()
   switch (name) {
     case 'test_start':
       // A test that has errors already shows what happened in the `beforeAll` that has failed.

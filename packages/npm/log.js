@@ -1,4 +1,6 @@
 // Collects the warnings and events of brokers, and the errors of their clients, for the report of a failed test.
+//
+// One warning is also printed for tests that pass: that of a slow rebalance, because nothing else explains the delay.
 'use strict'
 const fs = require('node:fs')
 const net = require('node:net')
@@ -10,6 +12,11 @@ const LEVELS = 'admin=debug,group=debug,state=debug,transaction=debug'
 const DETAIL = /^\S+ DEBUG ottla::(admin|group|state|transaction): /
 const EVENT = /^\S+ +(INFO|DEBUG|TRACE) /
 const FAILED_REQUEST = /Request failed error=(\w+) api=(\w+)/
+const SLOW_REBALANCE = 'Rebalance is still waiting for a member'
+const SLOW_REBALANCE_FIX = `\
+If that member has gone without leaving its group, the group waits until the member's session times out.
+To fix this, disconnect every consumer, give each test its own group id, or lower the consumer's session timeout.
+See "If a test is now slower" in the guide "Switch your tests to Ottla".`
 const MAX_WARNINGS = 20
 const MAX_EVENTS = 50
 const MAX_ERRORS = 50
@@ -32,8 +39,9 @@ const ROUTINE_ERRORS = `
 const watched = new Set()
 // A test may stop its broker before Jest sees the failure.
 let ofStoppedBrokers = []
-// Outside of Jest, nothing needs to be collected.
+// Outside of Jest and Vitest, nothing needs to be collected.
 let hasReports = false
+let nameOfRunningTest = () => undefined
 
 /** The last lines of one kind. */
 class Tail {
@@ -58,6 +66,7 @@ class Tail {
 class Excerpt {
   warnings = new Tail(MAX_WARNINGS)
   events = new Tail(MAX_EVENTS)
+  slowRebalances = []
   #errors = new Map()
   #dropped = 0
 
@@ -78,6 +87,7 @@ class Excerpt {
   addLine(line) {
     const failed = FAILED_REQUEST.exec(line)
     const isCounted = failed && [...this.#errors.keys()].some(error => error.startsWith(`${failed[2]}: ${failed[1]} `))
+    if (line.includes(SLOW_REBALANCE)) this.slowRebalances.push(line)
     if (!EVENT.test(line)) this.warnings.add(line)
     else if (!isCounted && !DETAIL.test(line)) this.events.add(line)
   }
@@ -100,6 +110,7 @@ function errorOf(request) {
 /** A broker's standard error. It goes to a file, which can be read at any time and by other processes. */
 class Log {
   #finalWarnings
+  #searchedBytes
 
   constructor(descriptor = openUnnamedFile()) {
     this.descriptor = descriptor
@@ -108,11 +119,13 @@ class Log {
   /** Ends the broker's start, and includes this log in reports from now on. */
   watch(address, controlsUrl, atStart = this.warnings()) {
     Object.assign(this, { address, controlsUrl, atStart, ofTest: new Excerpt(this.size()) })
+    this.#searchedBytes = this.ofTest.position
     watched.add(this)
   }
 
-  /** Returns a text with which another process can `attach`. */
+  /** Returns a text with which another process can `attach`. That process takes over the reports. */
   share() {
+    watched.delete(this)
     return JSON.stringify([`/proc/${process.pid}/fd/${this.descriptor}`, this.address, this.controlsUrl, this.atStart])
   }
 
@@ -154,6 +167,17 @@ class Log {
     ].filter(([, text]) => text).map(([title, text]) => `${title}:\n${text}`)
   }
 
+  /** Prints the warnings about slow rebalances since the previous call. */
+  printSlowRebalances() {
+    const { position, slowRebalances } = this.#readInto(new Excerpt(this.#searchedBytes))
+    this.#searchedBytes = position
+    if (!slowRebalances.length) return
+    const test = nameOfRunningTest()
+    const title = `Ottla: a consumer group had to wait${test ? ` during ${test}` : ''}:`
+    // Runners can hide the console of passing tests, or fail a test that uses it.
+    process.stderr.write([title, ...slowRebalances, SLOW_REBALANCE_FIX, ''].join('\n'))
+  }
+
   /** Call this before the broker stops, since its journal ends with it, and its shutdown is no news. */
   async closeBeforeStop() {
     if (hasReports && watched.has(this)) await this.collect()
@@ -163,6 +187,7 @@ class Log {
   close() {
     if (this.descriptor === undefined) return
     if (watched.delete(this)) {
+      this.printSlowRebalances()
       this.#readInto(this.ofTest)
       ofStoppedBrokers = [...ofStoppedBrokers, ...this.sections()].slice(-MAX_SECTIONS_OF_STOPPED_BROKERS)
     }
@@ -209,8 +234,14 @@ function openUnnamedFile() {
   return descriptor
 }
 
-function enableReports() {
+/** `describeTest` returns the name of the running test, or that of its file between tests. */
+function enableReports(describeTest) {
   hasReports = true
+  nameOfRunningTest = describeTest
+}
+
+function printSlowRebalances() {
+  for (const log of watched) log.printSlowRebalances()
 }
 
 /** Leaves all that has happened so far out of later reports, except for the warnings of a start. */
@@ -239,4 +270,6 @@ function sectionsOfLogs() {
   return [...watched].flatMap(log => log.sections()).concat(ofStoppedBrokers)
 }
 
-module.exports = { HOOK_TIMEOUT_MS, LEVELS, Log, aroundCall, beginTest, collectLogs, enableReports, sectionsOfLogs }
+module.exports = {
+  HOOK_TIMEOUT_MS, LEVELS, Log, aroundCall, beginTest, collectLogs, enableReports, printSlowRebalances, sectionsOfLogs,
+}

@@ -1,4 +1,7 @@
-"""Collects the warnings and events of brokers, and the errors of their clients, for the report of a failed test."""
+"""Collects the warnings and events of brokers, and the errors of their clients, for the report of a failed test.
+
+One warning is also reported for tests that pass: that of a slow rebalance, because nothing else explains the delay.
+"""
 
 import collections
 import contextlib
@@ -6,7 +9,9 @@ import json
 import os
 import re
 import socket
+import sys
 import tempfile
+import threading
 import urllib.parse
 from collections.abc import Iterator
 from typing import Any
@@ -16,6 +21,11 @@ LEVELS = "admin=debug,group=debug,state=debug,transaction=debug"
 _DETAIL = re.compile(r"\S+ DEBUG ottla::(admin|group|state|transaction): ")
 _EVENT = re.compile(r"\S+ +(INFO|DEBUG|TRACE) ")
 _FAILED_REQUEST = re.compile(r"Request failed error=(\w+) api=(\w+)")
+_SLOW_REBALANCE = "Rebalance is still waiting for a member"
+SLOW_REBALANCE_FIX = """\
+If that member has gone without leaving its group, the group waits until the member's session times out.
+To fix this, close every consumer, give each test its own group id, or lower session.timeout.ms.
+See "If a test is now slower" in the guide "Switch your tests to Ottla"."""
 _MAX_WARNINGS = 20
 _MAX_EVENTS = 50
 _MAX_ERRORS = 50
@@ -54,6 +64,7 @@ class _Excerpt:
     def __init__(self, position: int = 0, last_request: int = 0) -> None:
         self.position, self.last_request = position, last_request
         self.warnings, self.events = _Tail(_MAX_WARNINGS), _Tail(_MAX_EVENTS)
+        self.slow_rebalances: list[str] = []
         self._errors: collections.Counter[str] = collections.Counter()
         self._dropped = 0
 
@@ -66,6 +77,8 @@ class _Excerpt:
     def add_line(self, line: str) -> None:
         failed = _FAILED_REQUEST.search(line)
         is_counted = failed and any(error.startswith(f"{failed[2]}: {failed[1]} ") for error in self._errors)
+        if _SLOW_REBALANCE in line:
+            self.slow_rebalances.append(line)
         if not _EVENT.match(line):
             self.warnings.add(line)
         elif not is_counted and not _DETAIL.match(line):
@@ -94,6 +107,7 @@ class Log:
         self.file = tempfile.TemporaryFile("a+b")  # noqa: SIM115 - it lives as long as the broker
         self.controls_url = self._address = self._at_start = ""
         self.of_test = _Excerpt()
+        self._searched_bytes = 0
 
     def watch(self, address: str, controls_url: str) -> None:
         """Ends the broker's start, and includes this log in reports from now on."""
@@ -128,11 +142,23 @@ class Log:
         }
         return [(title, text) for title, text in parts.items() if text]
 
+    def take_slow_rebalances(self) -> list[str]:
+        """Returns the warnings about slow rebalances since the previous call."""
+        excerpt = self._read_into(_Excerpt(self._searched_bytes))
+        self._searched_bytes = excerpt.position
+        return excerpt.slow_rebalances
+
     def unwatch(self) -> None:
         """Call this before the broker stops, since its journal ends with it, and its shutdown is no news."""
-        if self in _watched:
+        with _lock:
+            if self not in _watched:
+                return
             _watched.remove(self)
-            _of_stopped_brokers.extend(self.sections() if _has_reports else [])
+            _slow_rebalances.extend(self.take_slow_rebalances())
+        if _has_reports:
+            _of_stopped_brokers.extend(self.sections())
+        elif warnings := take_slow_rebalances():
+            print("Ottla: a consumer group had to wait:", *warnings, SLOW_REBALANCE_FIX, sep="\n", file=sys.stderr)
 
     def _read_into(self, excerpt: _Excerpt) -> _Excerpt:
         end = self.size()
@@ -160,6 +186,9 @@ class Log:
 _watched: list[Log] = []
 # A `with` block stops its broker before pytest sees the failure.
 _of_stopped_brokers: collections.deque[tuple[str, str]] = collections.deque(maxlen=20)
+_slow_rebalances: list[str] = []
+# Keeps another thread from closing a log while it is searched for slow rebalances.
+_lock = threading.Lock()
 # Outside of pytest, nothing needs to be collected.
 _has_reports = False
 
@@ -183,6 +212,14 @@ def around_call(controls_url: str, method: str, path: str) -> Iterator[None]:
     for log in logs:
         if log in _watched:
             log.of_test.position = log.size()
+
+
+def take_slow_rebalances() -> list[str]:
+    """Returns the warnings about slow rebalances since the previous call, also of brokers that have stopped."""
+    with _lock:
+        warnings = _slow_rebalances + [line for log in _watched for line in log.take_slow_rebalances()]
+        _slow_rebalances.clear()
+    return warnings
 
 
 def sections() -> list[tuple[str, str]]:

@@ -1,4 +1,4 @@
-"""The pytest plugin: fixtures, the broker's part in the report of a failure, and the option --ottla-chaos."""
+"""The pytest plugin: fixtures, the broker's part in the reports of failed and slow tests, and --ottla-chaos."""
 
 import os
 import time
@@ -63,6 +63,9 @@ def pytest_runtest_teardown(item):
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item):
     report = (yield).get_result()
+    # pytest-xdist passes a report's attributes on. A Python warning would fail the test under `-W error`.
+    if warnings := _log.take_slow_rebalances():
+        report.ottla_slow_rebalances = warnings
     if report.failed:
         # pytest-timeout does this a moment later. A timeout in this hook would end the whole run.
         if controls._test_deadline is not None:
@@ -124,6 +127,13 @@ def pytest_testnodedown(node):
 
 
 def pytest_terminal_summary(terminalreporter):
+    reports = [report for of_outcome in terminalreporter.stats.values() for report in of_outcome]
+    if delayed := [report for report in reports if hasattr(report, "ottla_slow_rebalances")]:
+        terminalreporter.section("ottla: slow rebalances", yellow=True)
+        for report in delayed:
+            terminalreporter.write_line(f"A consumer group had to wait during {report.nodeid}:")
+            terminalreporter.write_line("\n".join(report.ottla_slow_rebalances))
+        terminalreporter.write_line(_log.SLOW_REBALANCE_FIX)
     if _chaos.reports:
         terminalreporter.section("ottla chaos")
         for report in _chaos.reports:
