@@ -6,16 +6,16 @@ const { refuseIfShared } = require('./jest-concurrent.js')
 const { aroundCall } = require('./log.js')
 
 const DEFAULT_TIMEOUT_MS = 30_000
-// The rules of this process that were not removed yet. jest-each.js removes those that a test leaves behind.
+// The rules of this process that were not removed yet. hooks.js removes those that a test leaves behind.
 const liveRules = new Set()
-// The controls that the running test has cleared, also for jest-each.js.
+// The controls that the running test has cleared, also for hooks.js.
 const clearedUrls = new Set()
 
 const MS_TO_REPORT = 500
 // Jest's fake timers replace the other clocks.
 const nowMs = () => process.uptime() * 1000
 
-/** The waits of this process. jest-failures.js limits them, and reports those that a failed test has left. */
+/** The waits of this process. jest-failures.js limits them, and hooks.js reports those that a failed test has left. */
 const waits = {
   deadlineMs: Infinity,
   unfinished: new Set(),

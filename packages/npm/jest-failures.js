@@ -4,9 +4,10 @@
 // global symbols: the event handlers since Jest 30, and before that only the state.
 'use strict'
 const path = require('node:path')
-const { WaitTimeout, waits } = require('./controls.js')
+const { waits } = require('./controls.js')
+const { failureReport } = require('./hooks.js')
 const { state } = require('./jest-concurrent.js')
-const { HOOK_TIMEOUT_MS, beginTest, collectLogs, enableReports, printSlowRebalances, sectionsOfLogs } = require('./log.js')
+const { HOOK_TIMEOUT_MS, beginTest, collectLogs, enableReports, printSlowRebalances } = require('./log.js')
 
 const handlers = globalThis[Symbol.for('EVENT_HANDLERS')]
 
@@ -68,11 +69,6 @@ function afterEvent({ name, hook }) {
 
 async function explain(test) {
   if (!test?.errors.length) return
-  const unfinished = [...waits.unfinished]
-  waits.unfinished.clear()
-  const states = (await Promise.allSettled(unfinished.map(askNow => askNow())))
-    .filter(({ reason }) => reason instanceof WaitTimeout)
-    .map(({ reason }) => `A wait has not finished: ${reason.message}`)
-  const text = [...states, ...sectionsOfLogs()].join('\n\n')
+  const text = await failureReport()
   if (text) test.errors.push(Object.assign(new Error(text), { stack: text }))
 }

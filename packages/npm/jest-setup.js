@@ -1,6 +1,7 @@
 // For Jest's `globalSetup`: starts a broker for each worker, so that files that run in parallel never meet. The options
 // of `start` come from `globals.ottla` in Jest's configuration.
 'use strict'
+const { variablesOf } = require('./hooks.js')
 const { start } = require('./index.js')
 
 module.exports = async (config, project) => {
@@ -9,13 +10,7 @@ module.exports = async (config, project) => {
     throw new Error("Jest's workers would share a broker: add 'ottla/jest-worker.js' at the start of setupFiles")
   }
   const brokers = globalThis.__ottla = await Promise.all(Array.from({ length: workers }, () => start(project?.globals?.ottla)))
-  const variables = brokers.map(broker => ({
-    KAFKA_BOOTSTRAP_SERVERS: broker.bootstrapServers,
-    OTTLA_CONTROLS_URL: broker.controlsUrl,
-    OTTLA_WEB_UI_URL: broker.webUiUrl,
-    OTTLA_JEST_LOG: broker.shareLog(),
-    ...(broker.schemaRegistryUrl && { SCHEMA_REGISTRY_URL: broker.schemaRegistryUrl }),
-  }))
+  const variables = brokers.map(broker => ({ ...variablesOf(broker), OTTLA_JEST_LOG: broker.shareLog() }))
   Object.assign(process.env, variables[0], { OTTLA_JEST_WORKERS: JSON.stringify(variables) })
   // Brokers that the workers start get the same seed.
   if (process.env.OTTLA_CHAOS && brokers[0].chaosSeed !== undefined) process.env.OTTLA_CHAOS = brokers[0].chaosSeed
