@@ -3,7 +3,7 @@
 /** Starts a broker or a cluster, and resolves when clients can connect. Unknown options are an error. */
 export function start(options?: Options): Promise<Broker>
 
-/** Returns the controls of a running broker. The default URL is OTTLA_CONTROLS_URL, which Jest's preset sets. */
+/** Returns the controls of a running broker. The default URL is OTTLA_CONTROLS_URL, which is set for Jest and Vitest. */
 export function attach(url?: string): Controls
 
 export interface Options {

@@ -139,7 +139,7 @@ function chaosSeed(option) {
 }
 
 function attach(url = process.env.OTTLA_CONTROLS_URL) {
-  if (!url) throw new TypeError("attach() needs a URL, or OTTLA_CONTROLS_URL from Jest's preset 'ottla'")
+  if (!url) throw new TypeError("attach() needs a URL, or OTTLA_CONTROLS_URL from Jest's preset or Vitest's startForFile")
   return new Controls(url)
 }
 

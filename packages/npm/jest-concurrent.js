@@ -1,4 +1,4 @@
-// Keeps Jest's concurrent tests from deleting each other's records. Outside of Jest, this does nothing.
+// Keeps concurrent tests from deleting each other's records. It finds those of Jest, and vitest.mjs reports Vitest's.
 'use strict'
 const { AsyncLocalStorage } = require('node:async_hooks')
 
@@ -33,6 +33,12 @@ function watch(test) {
 const areRunning = () => [...concurrent.started].some(test => !test.status)
 const caller = () => concurrent.caller.getStore() ?? 'another test'
 
+/** Returns a function to call when the test has ended. */
+function noteConcurrentTest(test) {
+  concurrent.started.add(test)
+  return () => concurrent.started.delete(test)
+}
+
 function noteStart(controlsUrl) {
   if (areRunning()) concurrent.owners.set(controlsUrl, caller())
 }
@@ -44,4 +50,4 @@ function refuseIfShared(controlsUrl, target) {
     'broker. Start a broker in each concurrent test, or give each its own topics and clear only in beforeAll.')
 }
 
-module.exports = { noteStart, refuseIfShared, state }
+module.exports = { noteConcurrentTest, noteStart, refuseIfShared, state }
