@@ -29,6 +29,8 @@ GUIDES = "".join(guide.read_text() for guide in sorted(ROOT.glob("docs/testing/*
 RECIPES = dict(re.findall(r"(?ms)^```\w+ file=(\S+)\n(.*?)^```", GUIDES))
 # These JVMs live for seconds, so their optimizing compiler is not worth its cost.
 JVM_OPTIONS = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
+# Finds the name of the test and of the group in what the npm package prints about a slow rebalance.
+SLOW_REBALANCE = r"had to wait(?: during (.*))?:\n.*still waiting for a member group=(\w+) .*\n.*\n.*disconnect every"
 
 # Building a release for two machines can take hours.
 pytestmark = [pytest.mark.needs("javac", "mvn", "npm"), pytest.mark.timeout(3 * 3600)]
@@ -41,6 +43,15 @@ arm_build = pytest.mark.parametrize("packages", [slow("release")], indirect=True
 def test_wheel_passes_its_tests_and_recipes(packages):
     install_python(find(packages, f"*_{MACHINE}.whl"))
     run("venv/bin/python -m pytest -q tests", write_recipes(".py"), timeout=300)
+
+
+@pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
+def test_pytest_project_passes_after_the_guide_replaces_its_containers(packages):
+    install_python(find(packages, "*.whl"), "confluent-kafka[schemaregistry]")
+    for conftest, tests in ("conftest.py", "::test_order_is_stored"), ("registry/conftest.py", ""):
+        _, after = switching.sides(switching.DIFFS[conftest])
+        Path("conftest.py").write_text(after)
+        run(f"venv/bin/pytest tests/switched.py{tests}", timeout=120)
 
 
 @pytest.mark.needs("python-3.11")
@@ -232,6 +243,63 @@ def test_parallel_tests_of_jest_keep_their_records(packages, version):
         assert "Tests:       4 passed, 4 total" in jest(testRegex="concurrent.js", **preset)
 
 
+@pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
+@pytest.mark.parametrize("version", [29, 30])
+def test_jest_prints_the_slow_rebalance_of_a_passing_test_once(packages, version):
+    install_npm(packages, f"jest@{version}")
+    options = {"topics": ["orders"], "broker.heartbeat.interval.ms": 5000}
+    config = {"testRegex": "slow.js", "silent": True, "globals": {"ottla": options}}
+    for preset in {}, {"preset": "ottla"}:
+        output = run("node_modules/.bin/jest --rootDir tests/jest --config", [json.dumps(config | preset)], timeout=300)
+        expected = [("tests/jest/slow.js > shop > shared", "billing"), ("tests/jest/slow.js > own", "shipping")]
+        assert re.findall(SLOW_REBALANCE, output.stderr) == expected and output.stderr.count("WARN") == 2
+
+
+@pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
+@pytest.mark.parametrize("end", ["await broker.stop()", ""], ids=["stopped", "left running"])
+def test_node_prints_a_slow_rebalance_with_any_runner(packages, end):
+    install_npm(packages)
+    Path("slow.test.mjs").write_text(f"""import {{ test }} from 'node:test'
+        import {{ start }} from 'ottla'
+        import slowRebalance from './tests/slow-rebalance.js'
+        const broker = await start({{ topics: ['orders'] }})
+        test('slow', async () => {{ await slowRebalance(broker, 'billing'); {end} }})""")
+    output = run("node --test --test-reporter spec slow.test.mjs", timeout=120).stdout
+    assert re.findall(SLOW_REBALANCE, output) == [("", "billing")]
+
+
+@pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
+@pytest.mark.parametrize("module_type", ["module", "commonjs"])
+def test_vitest_passes_the_snippets(packages, module_type):
+    install_npm(packages, "vitest@5 typescript@7 @types/node@26")
+    run(f"npm pkg set type={module_type}")
+    sources = [*write_recipes(".mts"), *write_recipes(".test.ts")]
+    run("node_modules/.bin/tsc --noEmit --strict --skipLibCheck --module nodenext --types node", sources)
+    # On a shared broker, the two files would join the same group and delete each other's records.
+    shutil.copy("billing.test.ts", "second-billing.test.ts")
+    for pool in "forks", "threads":
+        assert "Tests  4 passed (4)" in vitest(f"--maxWorkers 2 --pool {pool} billing").stdout
+
+    edit(Path("vitest.config.mts"), "setupFiles: .*", "globalSetup: './global-setup.mts',")
+    assert "Tests  2 passed (2)" in vitest("second-billing").stdout
+    assert "Tests  3 passed (3)" in vitest("concurrent").stdout
+
+
+@pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
+def test_vitest_explains_failed_and_slow_tests(packages):
+    install_npm(packages, "vitest@5")
+    write_recipes(".mts")
+    result = vitest("reports")
+    assert "Tests  2 failed | 4 passed (6)" in result.stdout
+    passing, failures = result.stderr.split("Failed Tests")
+    assert re.findall(SLOW_REBALANCE, passing) == [("tests/vitest/reports.test.mjs > shop > slow", "billing")]
+    assert passing.count("WARN") == 1
+    assert re.findall(r"Topic created topic=([a-z]+)", failures) == ["mine"]
+    mistake = "CreatePartitions: UNKNOWN_TOPIC_OR_PARTITION topics=missing client_id=shop"
+    assert re.findall(r"(?m)^\d+ x .*", failures) == [f"1 x {mistake}"]
+    assert re.search("(?s)on purpose.*during startup.*heartbeat.interval.ms.*A wait has not finished.*biling", failures)
+
+
 @full_builds
 def test_deb_and_archive_have_every_tool_under_kafkas_name(packages):
     architecture = run("dpkg --print-architecture").stdout.strip()
@@ -385,6 +453,10 @@ def install_npm(packages, tools=""):
     run("npm install --save-optional", list(packages.glob("ottla-*-*.tgz")), options)
     run("npm install --save-dev kafkajs@2.2.4", find(packages, "ottla-[0-9]*.tgz"), tools, options)
     shutil.copytree(SOURCES / "npm/tests", "tests")
+
+
+def vitest(options):
+    return run("node_modules/.bin/vitest run", options, env={"NO_COLOR": 1}, check=False, timeout=300)
 
 
 def maven(*args):

@@ -63,8 +63,9 @@ def pytest_runtest_teardown(item):
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item):
     report = (yield).get_result()
-    # pytest-xdist passes a report's attributes on. A Python warning would fail the test under `-W error`.
-    if warnings := _log.take_slow_rebalances():
+    # pytest-xdist passes a report's attributes on, whereas a Python warning would fail the test under `-W error`.
+    # The log is read after the teardown, because until then a fixture may have replaced the file system.
+    if report.when == "teardown" and (warnings := _log.take_slow_rebalances()):
         report.ottla_slow_rebalances = warnings
     if report.failed:
         # pytest-timeout does this a moment later. A timeout in this hook would end the whole run.
