@@ -40,8 +40,8 @@ def test_compose_files_serve_clients_after_the_change(tmp_path):
 
 def like_apache(image):
     """Returns the line that the guide's diff replaces, and the one that its table adds for this image."""
-    addition = re.search(rf"(?m)^\| `{image[1]}`.* \| (?:nothing|`(.*)`) \|", switching.GUIDE)[1]
-    return f"image: apache/kafka:4.3.1\n    {addition or ''}"
+    additions = {"apache/kafka": ""} | dict(re.findall(r"(?m)^\| `(\S+/\S+)` \| `(.*)` \|$", switching.GUIDE))
+    return f"image: apache/kafka:4.3.1\n    {additions[image[1]]}"
 
 
 def test_service_of_a_workflow_serves_clients_after_the_change(tmp_path):
