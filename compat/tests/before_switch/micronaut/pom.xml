@@ -1,0 +1,30 @@
+<!-- An application whose tests use Test Resources. tests/test_frameworks.py switches them as the manual says. -->
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <parent>
+    <groupId>io.micronaut.platform</groupId>
+    <artifactId>micronaut-parent</artifactId>
+    <version>4.10.8</version>
+    <relativePath/>
+  </parent>
+  <groupId>compat</groupId>
+  <artifactId>micronaut</artifactId>
+  <version>1</version>
+  <properties>
+    <jdk.version>25</jdk.version>
+    <release.version>25</release.version>
+    <micronaut.test.resources.enabled>true</micronaut.test.resources.enabled>
+  </properties>
+  <dependencies>
+    <dependency><groupId>io.micronaut.kafka</groupId><artifactId>micronaut-kafka</artifactId></dependency>
+    <dependency><groupId>io.micronaut</groupId><artifactId>micronaut-jackson-databind</artifactId></dependency>
+    <dependency><groupId>io.micronaut.test</groupId><artifactId>micronaut-test-junit5</artifactId><scope>test</scope></dependency>
+    <dependency><groupId>org.junit.jupiter</groupId><artifactId>junit-jupiter</artifactId><scope>test</scope></dependency>
+    <dependency><groupId>io.micronaut.testresources</groupId><artifactId>micronaut-test-resources-client</artifactId><scope>provided</scope></dependency>
+  </dependencies>
+  <build>
+    <plugins>
+      <plugin><groupId>io.micronaut.maven</groupId><artifactId>micronaut-maven-plugin</artifactId></plugin>
+    </plugins>
+  </build>
+</project>
