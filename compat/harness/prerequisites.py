@@ -9,6 +9,8 @@ from .paths import ROOT, USER_CACHE, locked
 from .process import run
 
 TOOLS = USER_CACHE / "ottla-tools"
+# The oldest Java that the jar supports. Debian and GitHub's runners both install it here.
+JDK_17 = "usr/lib/jvm/*-17-*/bin/javac"
 
 # Shell commands that succeed if the prerequisite is there. Also, `deb:NAME` stands for any Debian package, and
 # `commit:NAME` for a commit, which a shallow clone may lack.
@@ -21,6 +23,7 @@ PROBES = {
     "memory-cgroup": "test -w /sys/fs/cgroup/memory/cgroup.procs -o -w /sys/fs/cgroup/cgroup.subtree_control",
     "cargo-clippy": "cargo clippy --version",
     "cargo-fmt": "cargo fmt --version",
+    "jdk-17": f"ls /{JDK_17}",
 }
 DEBIAN = {name: name for name in ("bash-static", "chromium", "cmake", "curl", "kcat", "npm", "openssl", "valgrind")} | {
     "aarch64-linux-gnu-gcc": "crossbuild-essential-arm64",
@@ -28,6 +31,7 @@ DEBIAN = {name: name for name in ("bash-static", "chromium", "cmake", "curl", "k
     "go": "golang-go",
     "ip": "iproute2",
     "javac": "default-jdk-headless",
+    "jdk-17": "openjdk-17-jdk-headless",
     "mvn": "maven",
     "qemu-aarch64-static": "qemu-user-static",
 }

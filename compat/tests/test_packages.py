@@ -18,7 +18,7 @@ import pytest
 import requests
 
 from harness import COMPAT, ROOT, Node, free_port, ottla, run
-from harness.prerequisites import path_with
+from harness.prerequisites import JDK_17, path_with
 from harness.settings import read_properties
 from support import require, slow, switching
 from support.licenses import assert_has_licenses
@@ -90,6 +90,11 @@ def test_jar_passes_its_tests_and_recipes(packages):
     output = maven_with_jar(packages)
     assert re.search("Chaos has injected.*-Dottla.chaos=7", output)
     assert re.search(r"Tests run: [1-9]\d*, Failures: 0, Errors: 0, Skipped: 0\n", output)
+
+
+@pytest.mark.parametrize("packages", ["libraries"], indirect=True)
+def test_jar_runs_on_java_17_without_other_libraries(packages):
+    start_from_jar(find(packages, "*.jar"), jdk=jdk_17())
 
 
 @pytest.mark.slow
@@ -457,6 +462,19 @@ def install_npm(packages, tools=""):
 
 def vitest(options):
     return run("node_modules/.bin/vitest run", options, env={"NO_COLOR": 1}, check=False, timeout=300)
+
+
+def jdk_17():
+    require("jdk-17")
+    return min(Path("/").glob(JDK_17)).parents[1]
+
+
+def start_from_jar(jar, jdk=None):
+    """Compiles and runs a program that has only the jar, no home directory, and `tmp` for temporary files."""
+    Path("tmp").mkdir(exist_ok=True)
+    java = jdk / "bin/java" if jdk else "java"
+    options = f"{JVM_OPTIONS} -Djava.io.tmpdir=tmp -Duser.home=/nonexistent --class-path"
+    run(java, options, jar, SOURCES / "java/example/Standalone.java", timeout=120)
 
 
 def maven(*args):

@@ -6,7 +6,7 @@
   <artifactId>ottla-junit</artifactId>
   <version>0.0.0</version>
   <name>ottla-junit</name>
-  <description>A Kafka broker for JUnit 5 and Spring Boot tests: starts in milliseconds, and needs no Docker</description>
+  <description>A Kafka broker for JUnit and Spring Boot tests: starts in milliseconds, and needs no Docker</description>
   <url>https://github.com/OWNER/ottla</url>
   <licenses>
     <license><name>Apache-2.0</name><url>https://www.apache.org/licenses/LICENSE-2.0.txt</url></license>
@@ -19,7 +19,9 @@
     <connection>scm:git:https://github.com/OWNER/ottla.git</connection>
   </scm>
   <properties>
-    <maven.compiler.release>25</maven.compiler.release>
+    <!-- The jar runs in its users' builds, so it needs no newer Java than Spring Kafka and JUnit 6 do. Many projects
+         cannot upgrade: an older Lombok, for example, does not compile on JDK 25. -->
+    <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
   <!-- The user's project brings these in its own versions, and needs only those that it uses. -->
