@@ -11,6 +11,8 @@ import re
 import shutil
 import subprocess
 import sys
+import zipfile
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import psutil
@@ -95,6 +97,46 @@ def test_jar_passes_its_tests_and_recipes(packages):
 @pytest.mark.parametrize("packages", ["libraries"], indirect=True)
 def test_jar_runs_on_java_17_without_other_libraries(packages):
     start_from_jar(find(packages, "*.jar"), jdk=jdk_17())
+
+
+@pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
+def test_jar_unpacks_each_build_once_and_replaces_a_damaged_file(packages):
+    jar = find(packages, "*.jar")
+    with ThreadPoolExecutor() as parallel:
+        list(parallel.map(start_from_jar, [jar] * 3))
+    binary = find(Path("tmp"), "*/ottla-*")
+    content, written = binary.read_bytes(), binary.stat().st_mtime_ns
+    start_from_jar(jar)
+    assert binary.stat().st_mtime_ns == written
+
+    binary.chmod(0o700)
+    binary.write_bytes(content.replace(b"exec", b"exit"))
+    binary.with_name("partial").write_text("left by a killed JVM")
+    start_from_jar(jar)
+    assert {file.name for file in Path("tmp").glob("*/*")} == {binary.name, "lock"}
+
+    # This build has the same version and size.
+    with zipfile.ZipFile(jar) as original, zipfile.ZipFile("other.jar", "w") as other:
+        for name in original.namelist():
+            other.writestr(name, original.read(name).replace(content, content[:-1] + b" "))
+    start_from_jar(Path("other.jar"))
+    assert {file.read_bytes() for file in Path("tmp").glob("*/ottla-*")} == {content, content[:-1] + b" "}
+
+
+@pytest.mark.parametrize("packages", ["libraries"], indirect=True)
+def test_jar_avoids_directories_that_other_users_control(packages):
+    shared, link, foreign = (Path(f"tmp/ottla-junit-{os.getuid()}-{number}") for number in range(3))
+    shared.mkdir(parents=True)
+    shared.chmod(0o777)
+    Path("target").mkdir(0o700)
+    link.symlink_to("../target")
+    if os.getuid() == 0:
+        foreign.mkdir(0o700)
+        os.chown(foreign, 12345, 12345)
+    start_from_jar(find(packages, "*.jar"))
+    directory = find(Path("tmp"), "*/ottla-*").parent
+    assert directory not in (shared, link)
+    assert (directory.stat().st_uid, directory.stat().st_mode & 0o777) == (os.getuid(), 0o700)
 
 
 @pytest.mark.slow

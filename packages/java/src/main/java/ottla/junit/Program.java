@@ -1,19 +1,18 @@
 package ottla.junit;
 
 import java.io.IOException;
-import java.io.InputStream;
+import java.net.URL;
 import java.nio.file.Files;
 import java.nio.file.Path;
-import java.nio.file.StandardCopyOption;
-import java.nio.file.attribute.PosixFilePermissions;
 import java.util.Map;
+import java.util.Optional;
 
 /**
- * Finds the native program: the one that the system property {@code ottla.binary} or the environment variable
+ * Finds the binary: the one that the system property {@code ottla.binary} or the environment variable
  * {@code OTTLA_BINARY} names, or else this platform's in this jar.
  */
 final class Program {
-    /** The programs that this jar may have, by {@code os.name} and {@code os.arch}. */
+    /** The binaries that this jar may have, by {@code os.name} and {@code os.arch}. */
     private static final Map<String, String> RESOURCES = Map.of(
             "Linux on amd64", "ottla-Linux-x86_64",
             "Linux on x86_64", "ottla-Linux-x86_64",
@@ -24,32 +23,29 @@ final class Program {
 
     private Program() {}
 
+    static String platform() {
+        return System.getProperty("os.name") + " on " + System.getProperty("os.arch");
+    }
+
     static synchronized String path() throws IOException {
-        String named = System.getProperty("ottla.binary", System.getenv().getOrDefault("OTTLA_BINARY", ""));
-        if (!named.isEmpty()) {
-            return named;
+        if (!named().isEmpty()) {
+            return named();
         }
-        if (unpacked == null) {
-            unpacked = unpack();
+        URL packed = packed().orElseThrow(() -> new IOException("This package has no Ottla binary for " + platform()
+                + ". On Windows, run the tests in WSL 2. Elsewhere, build Ottla from source, and set OTTLA_BINARY to "
+                + "the path of the binary."));
+        // The system may clean the temporary directory while this JVM runs.
+        if (unpacked == null || !Files.exists(unpacked)) {
+            unpacked = Unpacker.unpack(packed);
         }
         return unpacked.toString();
     }
 
-    private static Path unpack() throws IOException {
-        String platform = System.getProperty("os.name") + " on " + System.getProperty("os.arch");
-        String resource = RESOURCES.get(platform);
-        try (InputStream packed = resource == null ? null : Program.class.getResourceAsStream(resource)) {
-            if (packed == null) {
-                throw new IOException("This package has no Ottla binary for " + platform + ". On Windows, run the tests in WSL 2. "
-                        + "Elsewhere, build Ottla from source, and set OTTLA_BINARY to the path of the binary.");
-            }
-            // Only this user may enter the folder, so no other user can replace the program.
-            Path folder = Files.createTempDirectory("ottla-junit-");
-            Path program = folder.resolve("ottla");
-            folder.toFile().deleteOnExit();
-            program.toFile().deleteOnExit();
-            Files.copy(packed, program, StandardCopyOption.REPLACE_EXISTING);
-            return Files.setPosixFilePermissions(program, PosixFilePermissions.fromString("r-x------"));
-        }
+    private static String named() {
+        return System.getProperty("ottla.binary", System.getenv().getOrDefault("OTTLA_BINARY", ""));
+    }
+
+    private static Optional<URL> packed() {
+        return Optional.ofNullable(RESOURCES.get(platform())).map(Program.class::getResource);
     }
 }
