@@ -142,23 +142,18 @@ def test_jar_avoids_directories_that_other_users_control(packages):
 @pytest.mark.slow
 def test_reference_passes_the_tests_with_embedded_kafka(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    copy_spring_project(without="*WordCountTest.java")
-    assert "Tests run: 8, Failures: 0, Errors: 0, Skipped: 0\n" in maven("test", [f"-DargLine={JVM_OPTIONS}"])
+    copy_spring_project(without=["*WordCountTest.java", "*Cases.java"])
+    assert "Tests run: 12, Failures: 0, Errors: 0, Skipped: 0\n" in maven("test", [f"-DargLine={JVM_OPTIONS}"])
 
 
 @pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
-@pytest.mark.parametrize("boot", ["3.2.12", "3.5.7", "4.2.1"])
-def test_tests_with_embedded_kafka_pass_after_the_guides_changes(packages, boot):
-    copy_spring_project(boot)
-    add_jar_to_spring_project()
-    for file in Path("src/test/java/shop").iterdir():
-        if file.name in switching.DIFFS:
-            switching.change(file)
-        else:
-            edit(file, "org.springframework.kafka.test.context.EmbeddedKafka;", "ottla.junit.EmbeddedOttla;")
-            edit(file, "@EmbeddedKafka", "@EmbeddedOttla")
+@pytest.mark.parametrize(("boot", "java"), [("3.2.12", 17), ("3.5.7", 25), ("4.2.1", 17), ("4.2.1", 25)])
+def test_tests_with_embedded_kafka_pass_after_the_guides_changes(packages, monkeypatch, boot, java):
+    if java == 17:
+        monkeypatch.setenv("JAVA_HOME", str(jdk_17()))
+    switch_spring_project(boot)
     output = maven_with_jar(packages)
-    assert "Tests run: 12, Failures: 0, Errors: 0, Skipped: 0\n" in output
+    assert "Tests run: 16, Failures: 0, Errors: 0, Skipped: 0\n" in output
     assert "kafka.server" not in output
 
 
@@ -171,15 +166,9 @@ def test_state_of_kafka_streams_outlives_a_clear(packages):
 
 
 @pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
-def test_annotation_works_with_spring_boot_2_and_ottlas_own_bean(packages):
-    copy_spring_project("2.7.18", without="[!O]*Test.java")
-    add_jar_to_spring_project()
-    test = Path("src/test/java/shop/OrdersTest.java")
-    switching.change(test)
-    edit(test, "EmbeddedKafkaBroker kafka", "ottla.junit.OttlaBroker kafka")
-    edit(test, r'"check", "true", kafka', 'kafka.bootstrapServers(), "check", "true"')
-    edit(test, r"kafka.consumeFromAnEmbeddedTopic.*", 'consumer.subscribe(java.util.List.of("orders"));')
-    assert "Tests run: 1, Failures: 0, Errors: 0, Skipped: 0\n" in maven_with_jar(packages)
+def test_annotation_works_with_spring_boot_2(packages):
+    switch_spring_project("2.7.18", without=["*WordCountTest.java"])
+    assert "Tests run: 12, Failures: 0, Errors: 0, Skipped: 0\n" in maven_with_jar(packages)
 
 
 @pytest.mark.parametrize("file", ["python/ottla/_log.py", "npm/log.js", "java/src/main/java/ottla/junit/Excerpt.java"])
@@ -535,16 +524,27 @@ def maven_with_jar(packages, *args):
     return maven("install:install-file test -DpomFile=tested.pom -Dottla.group=ottla.tested", options, *args)
 
 
-def copy_spring_project(boot="3.5.7", without=""):
-    shutil.copytree(COMPAT / "clients/embedded-kafka", ".", dirs_exist_ok=True, ignore=shutil.ignore_patterns(without))
+def copy_spring_project(boot="3.5.7", without=()):
+    shutil.copytree(COMPAT / "clients/embedded-kafka", ".", dirs_exist_ok=True, ignore=shutil.ignore_patterns(*without))
     edit(Path("pom.xml"), "3.5.7", boot)
     if boot.startswith("4."):
         edit(
             Path("pom.xml"), "kafka</groupId><artifactId>spring-kafka<", "boot</groupId><artifactId>spring-boot-kafka<"
         )
-    port = free_port(2)
+    port = free_port(4)
     for file in Path("src/test").rglob("ContextsTest.java"):
-        edit(file, r"\b909([23])\b", lambda match: str(port + int(match[1]) - 2))
+        edit(file, r"\b909([2-5])\b", lambda match: str(port + int(match[1]) - 2))
+
+
+def switch_spring_project(boot, without=()):
+    copy_spring_project(boot, without)
+    add_jar_to_spring_project()
+    for file in Path("src/test/java/shop").iterdir():
+        if file.name in switching.DIFFS:
+            switching.change(file)
+        else:
+            edit(file, "org.springframework.kafka.test.context.EmbeddedKafka;", "ottla.junit.EmbeddedOttla;")
+            edit(file, "@EmbeddedKafka", "@EmbeddedOttla")
 
 
 def add_jar_to_spring_project():

@@ -13,6 +13,7 @@
   <properties>
     <!-- Spring Boot 2.7 and 3.2 cannot scan the classes of Java 25. -->
     <java.version>17</java.version>
+    <surefire.runOrder>alphabetical</surefire.runOrder>
   </properties>
   <dependencies>
     <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter</artifactId></dependency>

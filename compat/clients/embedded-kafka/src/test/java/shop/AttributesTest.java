@@ -1,6 +1,7 @@
 package shop;
 
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatIllegalArgumentException;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import java.util.List;
@@ -9,12 +10,14 @@ import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.Config;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.errors.TopicExistsException;
 import org.junit.jupiter.api.Nested;
 import org.junit.jupiter.api.Test;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.beans.factory.annotation.Value;
+import org.springframework.boot.SpringBootVersion;
 import org.springframework.boot.test.context.SpringBootTest;
 import org.springframework.kafka.core.KafkaTemplate;
 import org.springframework.kafka.test.EmbeddedKafkaBroker;
@@ -36,7 +39,7 @@ class AttributesTest {
         assertThat(brokers).isEqualTo(kafka.getBrokersAsString());
         assertThat(template.partitionsFor("prices")).hasSize(2).hasSize(kafka.getPartitionsPerTopic());
         try (Admin admin = Admin.create(Map.of("bootstrap.servers", brokers))) {
-            var broker = new ConfigResource(ConfigResource.Type.BROKER, admin.describeCluster().nodes().get().iterator().next().idString());
+            var broker = new ConfigResource(ConfigResource.Type.BROKER, "0");
             Config config = admin.describeConfigs(List.of(broker)).all().get().get(broker);
             assertThat(config.get("auto.create.topics.enable").value()).isEqualTo("false");
             assertThat(config.get("log.retention.hours").value()).isEqualTo("5");
@@ -55,6 +58,10 @@ class AttributesTest {
         assertThat(results).containsEntry("gifts", null);
         assertThat(results.get("stock")).hasCauseInstanceOf(TopicExistsException.class);
         assertThatThrownBy(() -> kafka.addTopics("stock")).hasRootCauseInstanceOf(TopicExistsException.class);
+        assertThatIllegalArgumentException().isThrownBy(() -> kafka.addTopics(new NewTopic("stock", 1, (short) 1)))
+                .withMessageStartingWith("topic already exists");
+        assertThatThrownBy(() -> kafka.addTopics("not valid")).isInstanceOf(KafkaException.class);
+        assertThat(kafka.getTopics()).doesNotContain("not valid");
     }
 
     @Nested
@@ -65,6 +72,10 @@ class AttributesTest {
             try (var consumer = new KafkaConsumer<Integer, String>(KafkaTestUtils.consumerProps("check", "false", kafka))) {
                 assertThatThrownBy(() -> kafka.consumeFromAnEmbeddedTopic(consumer, "missing")).isInstanceOf(IllegalStateException.class);
                 kafka.consumeFromAllEmbeddedTopics(consumer, true);
+                if (SpringBootVersion.getVersion().startsWith("2.")) {
+                    // In this version, Spring's own code leaves the seek to the next poll.
+                    consumer.assignment().forEach(consumer::position);
+                }
                 template.send("prices", "new").get();
                 assertThat(KafkaTestUtils.getSingleRecord(consumer, "prices").value()).isEqualTo("new");
             }

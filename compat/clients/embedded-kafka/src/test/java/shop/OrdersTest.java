@@ -9,6 +9,7 @@ import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.test.context.SpringBootTest;
 import org.springframework.kafka.core.KafkaTemplate;
 import org.springframework.kafka.test.EmbeddedKafkaBroker;
+import org.springframework.kafka.test.condition.EmbeddedKafkaCondition;
 import org.springframework.kafka.test.context.EmbeddedKafka;
 import org.springframework.kafka.test.utils.KafkaTestUtils;
 
@@ -23,6 +24,7 @@ class OrdersTest {
     void theListenerAndAConsumerGetAnOrder() throws Exception {
         template.send("orders", "tea").get();
         assertThat(shop.orders.poll(60, SECONDS)).isEqualTo("tea");
+        assertThat(EmbeddedKafkaCondition.getBroker()).as("the broker of GetBrokerTest, which ran earlier").isNull();
         assertThat(template.partitionsFor("orders")).hasSize(3);
         try (var consumer = new KafkaConsumer<Integer, String>(KafkaTestUtils.consumerProps("check", "true", kafka))) {
             kafka.consumeFromAnEmbeddedTopic(consumer, "orders");

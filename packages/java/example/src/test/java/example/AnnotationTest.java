@@ -3,10 +3,24 @@ package example;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import java.net.ServerSocket;
+import java.util.Comparator;
+import java.util.List;
+import java.util.Map;
+import net.bytebuddy.ByteBuddy;
+import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.common.Node;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.springframework.boot.test.context.SpringBootTest;
 import org.springframework.context.ApplicationContext;
+import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.context.support.GenericApplicationContext;
+import org.springframework.core.annotation.MergedAnnotation;
+import org.springframework.core.io.support.SpringFactoriesLoader;
 import org.springframework.test.annotation.DirtiesContext.HierarchyMode;
+import org.springframework.test.context.ContextCustomizerFactory;
 import org.springframework.test.context.TestContext;
 import org.springframework.test.context.TestContextManager;
 import ottla.junit.EmbeddedOttla;
@@ -33,32 +47,63 @@ class AnnotationTest {
         assertThat(BrokerTest.listens(broker)).isFalse();
     }
 
-    @Test
-    void theListenersOfSpringsKraftModeAreKnown() {
-        TestContext test = new TestContextManager(WithKraftListeners.class).getTestContext();
-        assertThat(BrokerTest.listens(test.getApplicationContext().getBean(OttlaBroker.class))).isTrue();
-        test.markApplicationContextDirty(HierarchyMode.EXHAUSTIVE);
+    @ParameterizedTest
+    @CsvSource(delimiter = '|', textBlock = """
+            1 | port=9092                                                 | 0
+            1 | controller.quorum.voters=1@localhost:9093                 | 0
+            1 | broker.id=7                                               | 7
+            1 | listeners=EXTERNAL://localhost:0,CONTROLLER://localhost:0 | 0
+            3 | listeners=EXTERNAL://localhost:0,CONTROLLER://localhost:0 | 0 1 2
+            3 | log.dirs=/nonexistent/kafka                               | 0 1 2
+            3 | listeners=PLAINTEXT://localhost:0                         | 0 1 2
+            """)
+    void brokerIdsStartAtZeroWithAnyListeners(int count, String property, String ids) throws Exception {
+        try (var context = contextWith(Map.of("count", count, "brokerProperties", property))) {
+            assertThat(nodes(context.getBean(OttlaBroker.class))).map(Node::idString).containsExactly(ids.split(" "));
+        }
     }
 
     @Test
-    void whatCannotWorkIsRefused() {
-        assertThatThrownBy(new TestContextManager(WithPorts.class).getTestContext()::getApplicationContext)
-                .hasStackTraceContaining("a fixed port only for a single broker");
+    void eachBrokerGetsItsPort() throws Exception {
+        int port;
+        try (var free = new ServerSocket(0)) {
+            port = free.getLocalPort();
+        }
+        try (var context = contextWith(Map.of("count", 2, "ports", new int[] {0, port}))) {
+            assertThat(nodes(context.getBean(OttlaBroker.class)).get(1).port()).isEqualTo(port);
+        }
+    }
+
+    @Test
+    void theAnnotationAndThePropertyExcludeEachOther() {
         assertThatThrownBy(new TestContextManager(WithTwoBrokers.class).getTestContext()::getApplicationContext)
                 .hasStackTraceContaining("Use only one of them");
+    }
+
+    private static List<Node> nodes(OttlaBroker broker) throws Exception {
+        try (Admin admin = Admin.create(Map.of("bootstrap.servers", broker.bootstrapServers()))) {
+            return admin.describeCluster().nodes().get().stream().sorted(Comparator.comparing(Node::id)).toList();
+        }
+    }
+
+    /** Starts the context of a generated test class, because the attributes in a source file must be constants. */
+    static ConfigurableApplicationContext contextWith(Map<String, Object> attributes) {
+        EmbeddedOttla annotation = MergedAnnotation.of(EmbeddedOttla.class, attributes).synthesize();
+        Class<?> test = new ByteBuddy().subclass(Object.class).annotateType(annotation).make()
+                .load(AnnotationTest.class.getClassLoader()).getLoaded();
+        var context = new GenericApplicationContext();
+        for (var factory : SpringFactoriesLoader.loadFactories(ContextCustomizerFactory.class, null)) {
+            if (factory.getClass().getPackage() == EmbeddedOttla.class.getPackage()) {
+                factory.createContextCustomizer(test, List.of()).customizeContext(context, null);
+            }
+        }
+        context.refresh();
+        return context;
     }
 
     @SpringBootTest(classes = Object.class, properties = "ottla.schema-registry=true")
     @EmbeddedOttla
     static class WithRegistry {}
-
-    @SpringBootTest(classes = Object.class)
-    @EmbeddedOttla(brokerProperties = "listeners=EXTERNAL://localhost:0,CONTROLLER://localhost:0")
-    static class WithKraftListeners {}
-
-    @SpringBootTest(classes = Object.class)
-    @EmbeddedOttla(count = 2, ports = {9092, 9093})
-    static class WithPorts {}
 
     @SpringBootTest(classes = Object.class, properties = "ottla.enabled=true")
     @EmbeddedOttla

@@ -7,7 +7,6 @@ import java.io.UncheckedIOException;
 import java.util.Arrays;
 import java.util.HashMap;
 import java.util.Map;
-import java.util.Optional;
 import java.util.Properties;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
@@ -16,25 +15,37 @@ import org.springframework.core.io.DefaultResourceLoader;
 
 /** The broker that an {@link EmbeddedOttla} describes. It needs neither JUnit nor, for most attributes, Spring. */
 final class AnnotatedBroker {
-    static final String SPRING_TYPE = "org.springframework.kafka.test.EmbeddedKafkaBroker";
-    private static final String BROKERS_PROPERTY = "spring.embedded.kafka.brokers";
+    static final String BEAN_NAME = "embeddedKafka";
+    static final String BROKERS_PROPERTY = "spring.embedded.kafka.brokers";
+    /** These describe how Spring's cluster is laid out. Ottla has its own controller, and keeps its data in memory. */
+    private static final Set<String> IGNORED_SETTINGS = Set.of("zookeeper.connect", "process.roles",
+            "controller.quorum.voters", "controller.quorum.bootstrap.servers", "log.dirs");
 
     final OttlaBroker broker;
+    final int count;
     final int partitions;
     /** The topics of the annotation, and those that were added through Spring's type. */
     final Set<String> topics = ConcurrentHashMap.newKeySet();
     /** The properties that have the broker's address. */
     final Map<String, Object> addresses = new HashMap<>();
 
-    AnnotatedBroker(EmbeddedOttla annotation, OttlaOptions options, UnaryOperator<String> placeholders) {
-        partitions = annotation.partitions();
-        int count = Math.max(annotation.count(), annotation.value());
-        Arrays.stream(annotation.topics()).map(placeholders).forEach(topics::add);
+    AnnotatedBroker(Attributes attributes, OttlaOptions options, UnaryOperator<String> placeholders) {
+        EmbeddedOttla annotation = attributes.annotation();
+        count = attributes.count();
+        partitions = attributes.partitions();
+        for (String topic : Arrays.stream(annotation.topics()).map(placeholders).toList()) {
+            Attributes.require(topic.matches("[\\w.-]+"),
+                    "a name in `topics` must consist of letters, digits, '.', '_' and '-', but one is '" + topic + "'");
+            topics.add(topic);
+        }
+        Map<String, String> settings = settings(annotation, placeholders);
         broker = OttlaBroker.start(options.brokers(count)
+                .firstBrokerId(0)
+                .ports(attributes.ports())
                 .topics(topics.stream().map(topic -> topic + ":" + partitions).toArray(String[]::new))
-                .defaults(defaults(annotation, count))
-                .settings(settings(annotation, placeholders))
-                .ignoringUnknownSettings());
+                .defaults(defaults(settings.getOrDefault("listeners", "")))
+                .settings(settings)
+                .terms(Terms.ANNOTATION));
         addresses.put(BROKERS_PROPERTY, broker.bootstrapServers());
         if (!annotation.bootstrapServersProperty().isBlank()) {
             addresses.put(annotation.bootstrapServersProperty(), broker.bootstrapServers());
@@ -43,20 +54,14 @@ final class AnnotatedBroker {
         System.getProperties().putAll(addresses);
     }
 
-    private static Map<String, Object> defaults(EmbeddedOttla annotation, int count) {
+    private Map<String, Object> defaults(String listeners) {
         Map<String, Object> settings = new HashMap<>(
-                Map.of("num.partitions", annotation.partitions(), "default.replication.factor", count, "min.insync.replicas", 1));
-        if (String.join("\n", annotation.brokerProperties()).contains("EXTERNAL://")) {
+                Map.of("num.partitions", partitions, "default.replication.factor", count, "min.insync.replicas", 1));
+        if (listeners.contains("EXTERNAL://")) {
             // In KRaft mode, Spring's broker has these two listeners, and tests give them fixed ports.
             settings.put("listener.security.protocol.map", "EXTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT");
             settings.put("inter.broker.listener.name", "EXTERNAL");
         }
-        int[] fixed = Arrays.stream(annotation.ports()).filter(port -> port != 0).toArray();
-        if (fixed.length > 1 || (fixed.length == 1 && count > 1)) {
-            throw new IllegalArgumentException("@EmbeddedOttla supports a fixed port only for a single broker. "
-                    + "Remove `ports`, and take the addresses from ${" + BROKERS_PROPERTY + "}.");
-        }
-        Arrays.stream(fixed).forEach(port -> settings.put("listeners", "PLAINTEXT://localhost:" + port));
         return settings;
     }
 
@@ -72,21 +77,13 @@ final class AnnotatedBroker {
             }
             properties.load(new StringReader(placeholders.apply(String.join("\n", annotation.brokerProperties()))));
         } catch (IOException error) {
-            throw new UncheckedIOException("The broker properties cannot be read: " + error.getMessage(), error);
+            throw new UncheckedIOException(
+                    "Invalid @EmbeddedOttla: `brokerPropertiesLocation` cannot be read: " + error.getMessage(), error);
         }
         Map<String, String> settings = new HashMap<>();
         properties.forEach((key, value) -> settings.put((String) key, (String) value));
+        settings.keySet().removeAll(IGNORED_SETTINGS);
         return settings;
-    }
-
-    /** Returns an {@code EmbeddedKafkaBroker}, if the project has this interface. Before Spring Kafka 3.1, it was a class. */
-    Optional<Object> asSpringType() {
-        try {
-            boolean isInterface = Class.forName(SPRING_TYPE, false, getClass().getClassLoader()).isInterface();
-            return isInterface ? Optional.of(new SpringKafkaBroker(this)) : Optional.empty();
-        } catch (ClassNotFoundException absent) {
-            return Optional.empty();
-        }
     }
 
     void close() {

@@ -13,8 +13,8 @@ import org.junit.jupiter.api.extension.ExtendWith;
  *
  * <p>In a Spring test, the broker lives as long as the application context. {@link OttlaBroker} and Spring's
  * {@code EmbeddedKafkaBroker} are beans, and the properties of {@link OttlaInitializer} apply, except for {@code ottla.enabled}.
- * In another test of JUnit 5, the class has a broker of its own, and gets it as a parameter of either type.
- * {@code EmbeddedKafkaBroker} needs spring-kafka-test 3.1 or later.
+ * In other JUnit tests, the class has a broker of its own, and gets it as a parameter of either type or from
+ * {@code EmbeddedKafkaCondition.getBroker()}.
  */
 @Documented
 @Inherited
@@ -28,7 +28,7 @@ public @interface EmbeddedOttla {
     /** The number of partitions of these topics, and the default for others. */
     int partitions() default 2;
 
-    /** The number of brokers. */
+    /** The number of brokers. Their ids start at 0. */
     int count() default 1;
 
     /** The same as {@link #count}. */
@@ -43,11 +43,17 @@ public @interface EmbeddedOttla {
     /** The property that gets the address, in addition to {@code spring.embedded.kafka.brokers}. */
     String bootstrapServersProperty() default "spring.kafka.bootstrap-servers";
 
-    /** 0 chooses a free port. Only a single broker can have a fixed one. */
+    /**
+     * The port of each broker, or 0 for a free port. Like Spring, Ottla ignores this attribute with Spring Kafka 4,
+     * and in {@link #kraft} mode with Spring Kafka 3.
+     */
     int[] ports() default {0};
 
-    /** Has no effect. */
-    boolean kraft() default true;
+    /**
+     * Whether Spring Kafka 3 would use KRaft, and so ignore {@link #ports}. Ottla itself always uses KRaft. If this
+     * attribute is not set, the default of the project's Spring Kafka applies, which is true only in version 3.1.
+     */
+    boolean kraft() default false;
 
     /** Has no effect. */
     boolean controlledShutdown() default false;
@@ -59,8 +65,8 @@ public @interface EmbeddedOttla {
     int zookeeperPort() default 0;
 
     /** Has no effect. */
-    int zkConnectionTimeout() default 0;
+    int zkConnectionTimeout() default 18_000;
 
     /** Has no effect. */
-    int zkSessionTimeout() default 0;
+    int zkSessionTimeout() default 18_000;
 }

@@ -17,39 +17,25 @@ final class EmbeddedOttlaCustomizerFactory implements ContextCustomizerFactory {
     @Override
     public ContextCustomizer createContextCustomizer(Class<?> testClass, List<ContextConfigurationAttributes> attributes) {
         EmbeddedOttla annotation = TestContextAnnotationUtils.findMergedAnnotation(testClass, EmbeddedOttla.class);
-        return annotation == null ? null : new Customizer(annotation);
+        return annotation == null ? null : new Customizer(Attributes.of(annotation, testClass));
     }
 
     /** Spring shares a context, and so its broker, between classes with equal customizers. */
-    private static final class Customizer implements ContextCustomizer {
-        private final EmbeddedOttla annotation;
-
-        Customizer(EmbeddedOttla annotation) {
-            this.annotation = annotation;
-        }
-
+    private record Customizer(Attributes attributes) implements ContextCustomizer {
         @Override
         public void customizeContext(ConfigurableApplicationContext context, MergedContextConfiguration configuration) {
             ConfigurableEnvironment environment = context.getEnvironment();
             if (OttlaInitializer.isEnabled(environment)) {
                 throw new IllegalStateException("@EmbeddedOttla and ottla.enabled=true each start a broker. Use only one of them.");
             }
-            AnnotatedBroker annotated = new AnnotatedBroker(annotation, OttlaInitializer.options(environment), environment::resolvePlaceholders);
+            OttlaOptions options = OttlaInitializer.options(environment);
+            AnnotatedBroker annotated = new AnnotatedBroker(attributes, options, environment::resolvePlaceholders);
             OttlaInitializer.register(context, annotated.broker, annotated::close);
-            annotated.asSpringType().ifPresent(bean -> context.getBeanFactory().registerSingleton("embeddedKafka", bean));
+            SpringKafka.adapt(annotated)
+                    .ifPresent(bean -> context.getBeanFactory().registerSingleton(AnnotatedBroker.BEAN_NAME, bean));
             // The system properties name the latest broker, which may be that of another context.
             environment.getPropertySources()
                     .addBefore(SYSTEM_PROPERTIES_PROPERTY_SOURCE_NAME, new MapPropertySource("embeddedOttla", annotated.addresses));
-        }
-
-        @Override
-        public boolean equals(Object other) {
-            return other instanceof Customizer && annotation.equals(((Customizer) other).annotation);
-        }
-
-        @Override
-        public int hashCode() {
-            return annotation.hashCode();
         }
     }
 }

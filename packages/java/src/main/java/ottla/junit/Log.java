@@ -15,6 +15,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.Consumer;
 import java.util.function.Supplier;
 
 /** Collects the warnings and events of a broker, and the errors of its clients, for the reports of failed tests. */
@@ -27,6 +28,7 @@ final class Log {
     /** No request has a higher number, so the journal only tells its last one. */
     private static final long END_OF_JOURNAL = 1_000_000_000_000_000L;
 
+    final Terms terms;
     /** Standard error. Unlike a channel, this is not closed when a test's timeout interrupts its reader. */
     private final RandomAccessFile file;
     private final Map<RunningTest, Excerpt> ofTests = new HashMap<>();
@@ -38,7 +40,8 @@ final class Log {
     private String finalWarnings;
 
     /** The file may then be deleted. */
-    Log(Path path) throws IOException {
+    Log(Path path, Terms terms) throws IOException {
+        this.terms = terms;
         file = new RandomAccessFile(path.toFile(), "r");
     }
 
@@ -53,7 +56,7 @@ final class Log {
     }
 
     synchronized String warnings() {
-        return finalWarnings != null ? finalWarnings : readInto(new Excerpt(0, 0)).warnings.text();
+        return finalWarnings != null ? finalWarnings : terms.translate(readInto(new Excerpt(0, 0)).warnings.text());
     }
 
     synchronized void beginTest(RunningTest test) {
@@ -75,7 +78,7 @@ final class Log {
         }
         collect(excerpt);
         return section("Warnings of", "during startup", atStart)
-                + section("Warnings of", "during this test", excerpt.warnings.text())
+                + section("Warnings of", "during this test", terms.translate(excerpt.warnings.text()))
                 + section("Events of", "during this test", excerpt.events.text())
                 + section("Errors that clients got from", "during this test", excerpt.errors());
     }
@@ -130,10 +133,16 @@ final class Log {
     }
 
     private Excerpt readInto(Excerpt excerpt) {
+        excerpt.position = readLines(excerpt.position, excerpt::addLine);
+        return excerpt;
+    }
+
+    /** Reads the complete lines from a position on, and returns the position after them. */
+    private long readLines(long position, Consumer<String> reader) {
         try {
-            for (long end = size(); excerpt.position < end; ) {
-                byte[] bytes = new byte[(int) Math.min(CHUNK_BYTES, end - excerpt.position)];
-                file.seek(excerpt.position);
+            for (long end = size(); position < end; ) {
+                byte[] bytes = new byte[(int) Math.min(CHUNK_BYTES, end - position)];
+                file.seek(position);
                 file.readFully(bytes);
                 int length = bytes.length;
                 while (length > 0 && bytes[length - 1] != '\n') {
@@ -142,10 +151,10 @@ final class Log {
                 if (length == 0) {
                     break;
                 }
-                excerpt.position += length;
-                new String(bytes, 0, length, UTF_8).lines().forEach(excerpt::addLine);
+                position += length;
+                new String(bytes, 0, length, UTF_8).lines().forEach(reader);
             }
-            return excerpt;
+            return position;
         } catch (IOException error) {
             throw new UncheckedIOException(error);
         }

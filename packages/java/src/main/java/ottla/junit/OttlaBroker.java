@@ -78,7 +78,7 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
             try {
                 ProcessBuilder builder = new ProcessBuilder(command).redirectError(log.toFile());
                 builder.environment().merge("RUST_LOG", Log.LEVELS, (given, levels) -> levels + "," + given);
-                OttlaBroker broker = awaitStart(builder.start(), new Log(log), options);
+                OttlaBroker broker = awaitStart(builder.start(), new Log(log, options.terms()), options);
                 options.chaosSeed().ifPresent(seed -> broker.chaos = new Chaos(broker, seed));
                 return broker;
             } finally {
@@ -95,7 +95,8 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
         for (String line = lines.readLine(); line != null; line = lines.readLine()) {
             output.append(line).append('\n');
             if (find(READY, output) != null) {
-                if (!options.ignoresUnknownSettings()) {
+                // Annotations that were written for Kafka often have settings that it ignores, too.
+                if (options.terms() != Terms.ANNOTATION) {
                     refuseUnknownKeys(process, log);
                 }
                 OttlaBroker broker = new OttlaBroker(process, log, output.toString());
@@ -105,7 +106,7 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
         }
         stop(process);
         log.close();
-        throw new IllegalStateException("Ottla did not start: " + log.warnings());
+        throw new IllegalStateException(options.terms().startFailure() + log.warnings());
     }
 
     /** Returns null if the output has no such line. */
@@ -141,7 +142,7 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
      */
     public String schemaRegistryUrl() {
         if (!hasSchemaRegistry()) {
-            throw new IllegalStateException("The schema registry is off. Use OttlaOptions.schemaRegistry(true).");
+            throw new IllegalStateException(translate("The schema registry is off. Use --schema-registry."));
         }
         return schemaRegistryUrl;
     }
@@ -153,6 +154,11 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
 
     boolean hasSchemaRegistry() {
         return schemaRegistryUrl != null;
+    }
+
+    @Override
+    String translate(String message) {
+        return log.terms.translate(message);
     }
 
     @Override

@@ -230,7 +230,7 @@ public class OttlaControls {
         String body = response.body();
         Reply reply = new Reply(body.startsWith("{") ? Json.read(body) : Map.of("error", body));
         if (response.statusCode() >= 400) {
-            throw new OttlaException(response.statusCode(), reply);
+            throw new OttlaException(response.statusCode(), translate(reply.text("error")), reply);
         }
         return reply;
     }
@@ -264,6 +264,11 @@ public class OttlaControls {
 
     private Reply act(String action, Map<String, ?> fields) {
         return call("POST", "/actions/" + action, fields);
+    }
+
+    /** Returns an error of the broker in the terms in which the user has configured it. */
+    String translate(String message) {
+        return message;
     }
 
     /** Whether the broker is known to have stopped. */

@@ -8,15 +8,15 @@ public final class OttlaException extends RuntimeException {
     private final String field;
     private final transient Reply details;
 
-    OttlaException(int status, Reply details) {
-        super(message(details));
+    OttlaException(int status, String error, Reply details) {
+        super(message(error, details));
         this.status = status;
         this.field = (String) details.asMap().get("field");
         this.details = details;
     }
 
-    private static String message(Reply details) {
-        StringBuilder message = new StringBuilder(details.text("error"));
+    private static String message(String error, Reply details) {
+        StringBuilder message = new StringBuilder(error);
         if (details.asMap().get("closest") != null) {
             details.objects("closest").forEach(request -> message.append("\n  ").append(request));
         }

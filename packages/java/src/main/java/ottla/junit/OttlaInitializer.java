@@ -80,7 +80,7 @@ public final class OttlaInitializer implements ApplicationContextInitializer<Con
     }
 
     static OttlaOptions options(ConfigurableEnvironment environment) {
-        OttlaOptions options = new OttlaOptions().settings(settings(environment));
+        OttlaOptions options = new OttlaOptions().terms(Terms.PROPERTIES).settings(settings(environment));
         options = options.brokers(environment.getProperty("ottla.brokers", Integer.class, 1));
         options = options.schemaRegistry(environment.getProperty("ottla.schema-registry", Boolean.class, false));
         String topics = environment.getProperty("ottla.topics", "");

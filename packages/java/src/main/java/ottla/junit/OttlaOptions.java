@@ -6,17 +6,21 @@ import java.util.List;
 import java.util.Map;
 import java.util.OptionalLong;
 import java.util.TreeMap;
+import java.util.stream.Collectors;
 
 /** Describes the broker to start: {@code new OttlaOptions().brokers(3).topics("orders:6")}. Each method returns a changed copy. */
 public final class OttlaOptions {
     private final Map<String, Object> settings = new TreeMap<>();
     private final List<String> topics = new ArrayList<>();
     private int brokers = 1;
+    private int firstBrokerId = 1;
+    /** One for each broker, or empty for free ports. */
+    private List<Integer> ports = List.of();
     private Path fixture;
     private Path fixturesDir = Path.of("");
     private String chaos;
     private boolean schemaRegistry;
-    private boolean ignoresUnknownSettings;
+    private Terms terms = Terms.OPTIONS;
 
     /** Adds settings of Kafka's {@code server.properties}. */
     public OttlaOptions settings(Map<String, ?> settings) {
@@ -83,14 +87,27 @@ public final class OttlaOptions {
         return copy;
     }
 
-    OttlaOptions ignoringUnknownSettings() {
+    OttlaOptions firstBrokerId(int id) {
         OttlaOptions copy = copy();
-        copy.ignoresUnknownSettings = true;
+        copy.firstBrokerId = id;
         return copy;
     }
 
-    boolean ignoresUnknownSettings() {
-        return ignoresUnknownSettings;
+    /** The setting {@code listeners} takes precedence, as it does in Spring's broker. */
+    OttlaOptions ports(List<Integer> ports) {
+        OttlaOptions copy = copy();
+        copy.ports = ports;
+        return copy;
+    }
+
+    OttlaOptions terms(Terms terms) {
+        OttlaOptions copy = copy();
+        copy.terms = terms;
+        return copy;
+    }
+
+    Terms terms() {
+        return terms;
     }
 
     boolean sets(String key) {
@@ -102,12 +119,7 @@ public final class OttlaOptions {
     }
 
     List<String> arguments() {
-        List<String> arguments = new ArrayList<>();
-        if (brokers == 1) {
-            arguments.add("--override=listeners=PLAINTEXT://127.0.0.1:0");
-        } else {
-            arguments.addAll(List.of("cluster", "--brokers=" + brokers, "--port=0"));
-        }
+        List<String> arguments = new ArrayList<>(layout());
         // The broker ends when its standard input closes, so it also ends if the JVM is killed.
         arguments.addAll(List.of("--memory", "--until-input-ends", "--test-controls=127.0.0.1:0"));
         arguments.add("--fixtures-dir=" + fixturesDir.toAbsolutePath());
@@ -123,16 +135,31 @@ public final class OttlaOptions {
         return arguments;
     }
 
+    private List<String> layout() {
+        String port = ports.isEmpty() || sets("listeners")
+                ? "0"
+                : ports.stream().map(String::valueOf).collect(Collectors.joining(","));
+        if (brokers != 1) {
+            return List.of("cluster", "--brokers=" + brokers, "--first-broker-id=" + firstBrokerId, "--port=" + port);
+        }
+        String host = port.equals("0") ? "127.0.0.1" : "localhost";
+        String listeners = "--override=listeners=PLAINTEXT://" + host + ":" + port;
+        boolean hasId = sets("node.id") || sets("broker.id");
+        return hasId ? List.of(listeners) : List.of(listeners, "--override=node.id=" + firstBrokerId);
+    }
+
     private OttlaOptions copy() {
         OttlaOptions copy = new OttlaOptions();
         copy.settings.putAll(settings);
         copy.topics.addAll(topics);
         copy.brokers = brokers;
+        copy.firstBrokerId = firstBrokerId;
+        copy.ports = ports;
         copy.fixture = fixture;
         copy.fixturesDir = fixturesDir;
         copy.chaos = chaos;
         copy.schemaRegistry = schemaRegistry;
-        copy.ignoresUnknownSettings = ignoresUnknownSettings;
+        copy.terms = terms;
         return copy;
     }
 }

@@ -50,37 +50,52 @@ final class SpringKafkaBroker implements EmbeddedKafkaBroker {
 
     @Override
     public void addTopics(String... names) {
-        addTopics(withDefaults(names));
+        throwIfFailed(addTopicsWithResults(names));
     }
 
     @Override
     public void addTopics(NewTopic... topics) {
-        Optional<Exception> failure = addTopicsWithResults(topics).values().stream().filter(Objects::nonNull).findAny();
-        if (failure.isPresent()) {
-            throw new KafkaException(failure.get());
-        }
+        throwIfFailed(addTopicsWithResults(topics));
     }
 
     @Override
     public Map<String, Exception> addTopicsWithResults(String... names) {
-        return addTopicsWithResults(withDefaults(names));
+        return create(Arrays.stream(names).distinct()
+                .map(name -> new NewTopic(name, annotated.partitions, (short) annotated.count))
+                .toList());
+    }
+
+    /** Spring checks only the topics of this overload, and tests assert the beginning of its messages. */
+    @Override
+    public Map<String, Exception> addTopicsWithResults(NewTopic... topics) {
+        Set<String> names = getTopics();
+        for (NewTopic topic : topics) {
+            if (!names.add(topic.name())) {
+                throw new IllegalArgumentException("topic already exists: " + topic);
+            }
+            if (topic.replicationFactor() > annotated.count) {
+                throw new IllegalArgumentException(
+                        "Embedded kafka does not support the requested replication factor: " + topic);
+            }
+        }
+        return create(List.of(topics));
     }
 
     /** The result is null for each topic that was created. */
-    @Override
-    public Map<String, Exception> addTopicsWithResults(NewTopic... topics) {
+    private Map<String, Exception> create(List<NewTopic> topics) {
         Map<String, Exception> results = new HashMap<>();
         try (Admin admin = Admin.create(Map.of("bootstrap.servers", getBrokersAsString()))) {
-            admin.createTopics(List.of(topics)).values().forEach((name, created) -> results.put(name, failureOf(created)));
+            admin.createTopics(topics).values().forEach((name, created) -> results.put(name, failureOf(created)));
         }
-        annotated.topics.addAll(results.keySet());
+        results.keySet().stream().filter(name -> results.get(name) == null).forEach(annotated.topics::add);
         return results;
     }
 
-    private NewTopic[] withDefaults(String... names) {
-        return Arrays.stream(names).distinct()
-                .map(name -> new NewTopic(name, Optional.of(annotated.partitions), Optional.empty()))
-                .toArray(NewTopic[]::new);
+    private static void throwIfFailed(Map<String, Exception> results) {
+        Optional<Exception> failure = results.values().stream().filter(Objects::nonNull).findAny();
+        if (failure.isPresent()) {
+            throw new KafkaException(failure.get());
+        }
     }
 
     private static Exception failureOf(KafkaFuture<?> call) {
@@ -122,8 +137,9 @@ final class SpringKafkaBroker implements EmbeddedKafkaBroker {
 
     @Override
     public void consumeFromEmbeddedTopics(Consumer<?, ?> consumer, boolean seekToEnd, String... topics) {
-        if (!annotated.topics.containsAll(List.of(topics))) {
-            throw new IllegalStateException("Not all of " + List.of(topics) + " are among the embedded topics " + annotated.topics);
+        List<String> unknown = Arrays.stream(topics).filter(topic -> !annotated.topics.contains(topic)).toList();
+        if (!unknown.isEmpty()) {
+            throw new IllegalStateException("topic(s):'" + unknown + "' are not in embedded topic list");
         }
         join(consumer, List.of(topics));
         // This also returns to the records that the polls have skipped.
