@@ -12,8 +12,10 @@ import shutil
 import subprocess
 import sys
 import zipfile
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from xml.etree import ElementTree
 
 import psutil
 import pytest
@@ -155,6 +157,25 @@ def test_tests_with_embedded_kafka_pass_after_the_guides_changes(packages, monke
     output = maven_with_jar(packages)
     assert "Tests run: 16, Failures: 0, Errors: 0, Skipped: 0\n" in output
     assert "kafka.server" not in output
+
+
+@pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
+@pytest.mark.parametrize("boot", ["2.7.18", "3.2.12", "3.5.7", "4.2.1"])
+def test_without_a_binary_kafka_runs_instead_and_tests_that_need_ottla_are_skipped(packages, monkeypatch, boot):
+    pretended = "-Dos.name=Windows"
+    if not boot.startswith("4."):
+        # Older versions of Kafka need an older Java, which cannot open sockets under another system's name.
+        monkeypatch.setenv("JAVA_HOME", str(jdk_17()))
+        pretended = "-Dos.arch=riscv64"
+    switch_spring_project(boot)
+    tests = "-Dtest=OrdersTest,GetBrokerTest,ContextsTest#ports*,NeedsOttlaCases$*"
+    output = maven_with_jar(packages, [tests, f"-DargLine={JVM_OPTIONS} {pretended}"])
+    assert output.count("so @EmbeddedOttla starts Spring's embedded Kafka") == 1
+    cases = [case for file in Path("target").glob("*/TEST-*.xml") for case in ElementTree.parse(file).iter("testcase")]
+    passed = Counter(re.match(r"\w*", case.get("name"))[0] for case in cases if case.find("skipped") is None)
+    assert passed["runs"] == 2 and passed["theListenerAndAConsumerGetAnOrder"] == 1
+    reasons = [ElementTree.tostring(skip, "unicode") for case in cases for skip in case.iter("skipped")]
+    assert reasons and all("no Ottla binary for" in reason for reason in reasons)
 
 
 @pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)

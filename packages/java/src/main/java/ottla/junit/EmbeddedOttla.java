@@ -15,12 +15,15 @@ import org.junit.jupiter.api.extension.ExtendWith;
  * {@code EmbeddedKafkaBroker} are beans, and the properties of {@link OttlaInitializer} apply, except for {@code ottla.enabled}.
  * In other JUnit tests, the class has a broker of its own, and gets it as a parameter of either type or from
  * {@code EmbeddedKafkaCondition.getBroker()}.
+ *
+ * <p>On a platform without an Ottla binary, such as Windows, the annotation starts Spring's embedded Kafka instead.
+ * Tests that need an {@link OttlaBroker} are skipped there.
  */
 @Documented
 @Inherited
 @Target(ElementType.TYPE)
 @Retention(RetentionPolicy.RUNTIME)
-@ExtendWith(EmbeddedOttlaExtension.class)
+@ExtendWith({SkippingExtension.class, EmbeddedOttlaExtension.class})
 public @interface EmbeddedOttla {
     /** The names of topics to create. They may have placeholders. */
     String[] topics() default {};
@@ -55,18 +58,18 @@ public @interface EmbeddedOttla {
      */
     boolean kraft() default false;
 
-    /** Has no effect. */
+    /** Applies only if Spring's embedded Kafka runs instead of Ottla. */
     boolean controlledShutdown() default false;
 
-    /** Has no effect. */
+    /** Applies only if Spring's embedded Kafka runs instead of Ottla. */
     int adminTimeout() default 10;
 
-    /** Has no effect. */
+    /** Applies only if Spring's embedded Kafka runs instead of Ottla. */
     int zookeeperPort() default 0;
 
-    /** Has no effect. */
+    /** Applies only if Spring's embedded Kafka runs instead of Ottla. */
     int zkConnectionTimeout() default 18_000;
 
-    /** Has no effect. */
+    /** Applies only if Spring's embedded Kafka runs instead of Ottla. */
     int zkSessionTimeout() default 18_000;
 }

@@ -3,6 +3,7 @@ package ottla.junit;
 import static org.springframework.core.env.StandardEnvironment.SYSTEM_PROPERTIES_PROPERTY_SOURCE_NAME;
 
 import java.util.List;
+import java.util.Optional;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.core.env.ConfigurableEnvironment;
 import org.springframework.core.env.MapPropertySource;
@@ -28,6 +29,10 @@ final class EmbeddedOttlaCustomizerFactory implements ContextCustomizerFactory {
             if (OttlaInitializer.isEnabled(environment)) {
                 throw new IllegalStateException("@EmbeddedOttla and ottla.enabled=true each start a broker. Use only one of them.");
             }
+            if (!Program.isAvailable()) {
+                startKafka(context, configuration);
+                return;
+            }
             OttlaOptions options = OttlaInitializer.options(environment);
             AnnotatedBroker annotated = new AnnotatedBroker(attributes, options, environment::resolvePlaceholders);
             OttlaInitializer.register(context, annotated.broker, annotated::close);
@@ -36,6 +41,16 @@ final class EmbeddedOttlaCustomizerFactory implements ContextCustomizerFactory {
             // The system properties name the latest broker, which may be that of another context.
             environment.getPropertySources()
                     .addBefore(SYSTEM_PROPERTIES_PROPERTY_SOURCE_NAME, new MapPropertySource("embeddedOttla", annotated.addresses));
+        }
+
+        private void startKafka(ConfigurableApplicationContext context, MergedContextConfiguration configuration) {
+            Optional<String> unmetNeed = SpringKafka.canStartKafka()
+                    ? OttlaInitializer.propertyThatNeedsOttla(context.getEnvironment())
+                    : Optional.of(Skip.ANY_BROKER);
+            if (unmetNeed.isPresent()) {
+                throw Skip.exception(unmetNeed.get());
+            }
+            KafkaFallback.start(attributes, context, configuration);
         }
     }
 }

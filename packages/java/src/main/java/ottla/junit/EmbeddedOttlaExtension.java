@@ -28,7 +28,9 @@ final class EmbeddedOttlaExtension implements ExecutionCondition, ParameterResol
     /** Starts the broker as early as Spring does, since field initializers may call its {@code getBroker()}. */
     @Override
     public ConditionEvaluationResult evaluateExecutionCondition(ExtensionContext context) {
-        broker(context);
+        if (SkippingExtension.unmetNeed(context).isEmpty()) {
+            broker(context);
+        }
         return ConditionEvaluationResult.enabled("This condition skips nothing");
     }
 
@@ -67,7 +69,7 @@ final class EmbeddedOttlaExtension implements ExecutionCondition, ParameterResol
     public Object resolveParameter(ParameterContext parameter, ExtensionContext context) {
         ClassBroker broker = broker(context).orElseThrow();
         if (parameter.getParameter().getType() == OttlaBroker.class) {
-            return broker.ottla;
+            return Optional.ofNullable(broker.ottla).orElseThrow(() -> Skip.exception("an OttlaBroker"));
         }
         return Optional.ofNullable(broker.springType).orElseThrow(() -> new IllegalStateException(
                 "Spring's EmbeddedKafkaBroker cannot be created. Use OttlaBroker and its bootstrapServers() instead."));
@@ -86,7 +88,7 @@ final class EmbeddedOttlaExtension implements ExecutionCondition, ParameterResol
         Store store = owner.getStore(Namespace.create(EmbeddedOttlaExtension.class, owner.getUniqueId()));
         if (store.get(ClassBroker.class) == null) {
             Attributes attributes = Attributes.of(annotation(owner).orElseThrow(), owner.getRequiredTestClass());
-            store.put(ClassBroker.class, start(attributes));
+            store.put(ClassBroker.class, Program.isAvailable() ? start(attributes) : KafkaFallback.start(attributes));
         }
         return Optional.of(store.get(ClassBroker.class, ClassBroker.class));
     }

@@ -64,7 +64,8 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
     }
 
     /**
-     * Starts a broker or a cluster, and returns when clients can connect.
+     * Starts a broker or a cluster, and returns when clients can connect. On a platform without a binary, this throws
+     * the exception that makes JUnit skip the test.
      *
      * @throws IllegalStateException with the broker's own message, if it does not start
      * @throws IllegalArgumentException if the broker does not know a setting

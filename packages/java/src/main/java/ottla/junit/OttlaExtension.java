@@ -8,18 +8,23 @@ import org.junit.jupiter.api.extension.AfterAllCallback;
 import org.junit.jupiter.api.extension.AfterEachCallback;
 import org.junit.jupiter.api.extension.BeforeAllCallback;
 import org.junit.jupiter.api.extension.BeforeEachCallback;
+import org.junit.jupiter.api.extension.ConditionEvaluationResult;
+import org.junit.jupiter.api.extension.ExecutionCondition;
 import org.junit.jupiter.api.extension.ExtensionContext;
 import org.junit.jupiter.api.extension.ParameterContext;
 import org.junit.jupiter.api.extension.ParameterResolver;
 
 /**
- * A JUnit 5 extension that passes a broker to each test, constructor and lifecycle method with a parameter of the type {@link OttlaBroker}.
+ * A JUnit extension that passes a broker to each test, constructor and lifecycle method with a parameter of the
+ * type {@link OttlaBroker}.
  *
  * <p>Use {@code @ExtendWith(OttlaExtension.class)} for the default options, and {@code @RegisterExtension} for others. All tests with equal
  * options share one broker until the JVM exits. The rules that a test adds are removed after it. A failure
  * gets the broker's warnings and events, and the errors of its clients, as a suppressed exception.
+ * On a platform without a binary, the tests are skipped.
  */
-public final class OttlaExtension implements ParameterResolver, BeforeAllCallback, BeforeEachCallback, AfterEachCallback, AfterAllCallback {
+public final class OttlaExtension implements ExecutionCondition, ParameterResolver,
+        BeforeAllCallback, BeforeEachCallback, AfterEachCallback, AfterAllCallback {
     /** The running brokers by their command line, and by their cleanup, so that it never takes the data of other tests. */
     private static final Map<List<?>, OttlaBroker> SHARED = new ConcurrentHashMap<>();
     /** A test that clears or resets a shared broker holds its turn while it runs. */
@@ -72,6 +77,13 @@ public final class OttlaExtension implements ParameterResolver, BeforeAllCallbac
     private boolean uses(String controlsUrl) {
         OttlaBroker broker = SHARED.get(key());
         return broker != null && broker.controlsUrl().equals(controlsUrl);
+    }
+
+    @Override
+    public ConditionEvaluationResult evaluateExecutionCondition(ExtensionContext context) {
+        return Program.isAvailable()
+                ? ConditionEvaluationResult.enabled("Ottla is available")
+                : ConditionEvaluationResult.disabled(Skip.reason("OttlaExtension"));
     }
 
     @Override

@@ -3,7 +3,9 @@ package ottla.junit;
 import java.nio.file.Path;
 import java.util.HashMap;
 import java.util.Map;
+import java.util.Optional;
 import java.util.regex.Pattern;
+import java.util.stream.Stream;
 import org.springframework.beans.factory.DisposableBean;
 import org.springframework.beans.factory.support.DefaultSingletonBeanRegistry;
 import org.springframework.context.ApplicationContextInitializer;
@@ -57,6 +59,17 @@ public final class OttlaInitializer implements ApplicationContextInitializer<Con
 
     static boolean isEnabled(ConfigurableEnvironment environment) {
         return environment.getProperty("ottla.enabled", Boolean.class, false);
+    }
+
+    /** Returns a property that Spring's embedded Kafka cannot support. */
+    static Optional<String> propertyThatNeedsOttla(ConfigurableEnvironment environment) {
+        Stream<String> switches = Stream.of("ottla.enabled", "ottla.clear-before-each", "ottla.schema-registry")
+                .filter(name -> environment.getProperty(name, Boolean.class, false));
+        Stream<String> values = Stream.of("ottla.topics", "ottla.topics[0]", "ottla.fixture")
+                .filter(name -> !environment.getProperty(name, "").isEmpty());
+        Stream<String> settings = settings(environment).keySet().stream().map(key -> PREFIX + key);
+        return Stream.of(switches, values, settings).flatMap(names -> names).findFirst()
+                .map(name -> "the property " + name);
     }
 
     /** Makes the broker a bean, and its addresses properties. */

@@ -27,13 +27,16 @@ final class Program {
         return System.getProperty("os.name") + " on " + System.getProperty("os.arch");
     }
 
+    static boolean isAvailable() {
+        return !named().isEmpty() || packed().isPresent();
+    }
+
+    /** Skips the calling test if there is no binary. */
     static synchronized String path() throws IOException {
         if (!named().isEmpty()) {
             return named();
         }
-        URL packed = packed().orElseThrow(() -> new IOException("This package has no Ottla binary for " + platform()
-                + ". On Windows, run the tests in WSL 2. Elsewhere, build Ottla from source, and set OTTLA_BINARY to "
-                + "the path of the binary."));
+        URL packed = packed().orElseThrow(() -> Skip.exception("an OttlaBroker"));
         // The system may clean the temporary directory while this JVM runs.
         if (unpacked == null || !Files.exists(unpacked)) {
             unpacked = Unpacker.unpack(packed);
