@@ -141,6 +141,22 @@ def test_jar_avoids_directories_that_other_users_control(packages):
     assert (directory.stat().st_uid, directory.stat().st_mode & 0o777) == (os.getuid(), 0o700)
 
 
+@pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
+def test_jar_prints_each_slow_rebalance_of_a_passing_test_once(packages):
+    shutil.copytree(SOURCES / "java/example", ".", dirs_exist_ok=True)
+    output = maven_with_jar(packages, "-Dtest=SlowRebalanceCases$*")
+    warning = r"slow during example.SlowRebalanceCases\$(\S+):\n.*still waiting for a member group=(\S+)"
+    assert sorted(re.findall(warning, output)) == [
+        ("WithAnnotation", "before-all"),
+        ("WithExtension.waits", "extension"),
+        ("WithExtension.waitsOnItsOwnBroker", "own"),
+        ("WithSpring", "startup"),
+        ("WithSpring.waits", "spring"),
+    ]
+    assert output.count("setLeaveGroupOnClose(true)") == 5
+    assert "broker.heartbeat.interval.ms" not in output
+
+
 @pytest.mark.slow
 def test_reference_passes_the_tests_with_embedded_kafka(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)

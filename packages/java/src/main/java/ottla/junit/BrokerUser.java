@@ -28,13 +28,28 @@ final class BrokerUser {
     }
 
     static void begin(Class<?> testClass, Method method, Predicate<String> uses) {
+        // A class may have started its application context already, so earlier warnings are attributed to it.
+        if (method != null) {
+            SlowRebalances.print();
+        }
         RUNNING.add(0, new BrokerUser(testClass, method, uses));
     }
 
     static void end(Class<?> testClass, Method method) {
+        SlowRebalances.print();
         // Repetitions of a method differ only in their thread.
         RUNNING.removeIf(user -> user.testClass == testClass && Objects.equals(user.method, method)
                 && (method == null || user.thread == Thread.currentThread()));
+    }
+
+    /** Names the running tests that use a broker, or their classes while no test runs. */
+    static List<String> namesOfUsers(String controlsUrl) {
+        List<BrokerUser> known = RUNNING.stream().filter(user -> user.uses.test(controlsUrl)).toList();
+        // Any test may have started a broker of its own.
+        List<BrokerUser> users = known.isEmpty() ? List.copyOf(RUNNING) : known;
+        boolean hasTest = users.stream().anyMatch(user -> user.method != null);
+        return users.stream().filter(user -> user.method != null || !hasTest)
+                .map(BrokerUser::toString).distinct().toList();
     }
 
     /** Makes a call of the controls, unless it would delete the records of another test. */

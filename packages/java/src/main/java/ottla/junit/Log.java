@@ -10,7 +10,9 @@ import java.net.Proxy;
 import java.net.Socket;
 import java.net.URI;
 import java.nio.file.Path;
+import java.util.ArrayList;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
@@ -36,6 +38,7 @@ final class Log {
     private String controlsUrl;
     private String atStart;
     private long lastRequest;
+    private long slowRebalancesPosition;
     /** Null while the log is open. */
     private String finalWarnings;
 
@@ -57,6 +60,21 @@ final class Log {
 
     synchronized String warnings() {
         return finalWarnings != null ? finalWarnings : terms.translate(readInto(new Excerpt(0, 0)).warnings.text());
+    }
+
+    synchronized String controlsUrl() {
+        return controlsUrl;
+    }
+
+    /** Returns the warnings about slow rebalances that no earlier call has returned. */
+    synchronized List<String> takeSlowRebalances() {
+        List<String> warnings = new ArrayList<>();
+        slowRebalancesPosition = readLines(slowRebalancesPosition, line -> {
+            if (line.contains(SlowRebalances.WARNING)) {
+                warnings.add(line);
+            }
+        });
+        return warnings;
     }
 
     synchronized void beginTest(RunningTest test) {

@@ -174,6 +174,7 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
             if (chaos != null) {
                 chaos.report();
             }
+            SlowRebalances.print(log);
         } finally {
             log.close();
             stop(process);
