@@ -1,12 +1,14 @@
 //! The options of a cluster.
 
 use crate::error::Error;
-use crate::supervisor::BinaryOptions;
 use ottla_client::client::requests;
 use ottla_messages::create_topics_request::CreatableTopic;
+use ottla_node::broker::NodeOptions;
+use ottla_node::logging::Logging;
 use ottla_types::NodeId;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 /// Maximum number of brokers. Their ids must stay below those of the controllers.
 pub const MAX_BROKERS: u16 = 99;
@@ -33,6 +35,19 @@ pub struct Builder {
     pub(crate) schema_registry: Option<SocketAddr>,
     pub(crate) chaos: Option<u64>,
     pub(crate) binary: BinaryOptions,
+}
+
+/// The options that only the `ottla` binary sets.
+#[derive(Default)]
+pub struct BinaryOptions {
+    /// Runs only this node, which may belong to a cluster elsewhere. Its configuration replaces the builder's brokers,
+    /// controllers, ports, directory and settings.
+    pub node: Option<NodeOptions>,
+    /// The logging whose levels clients can change. The nodes write to the process's `tracing` subscriber.
+    pub logging: Option<Arc<Logging>>,
+    /// Runs each node of a cluster as a process of this binary. The test controls, chaos and fixtures need the nodes in
+    /// this process, so this has no effect with them.
+    pub program: Option<PathBuf>,
 }
 
 impl Builder {

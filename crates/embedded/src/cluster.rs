@@ -1,10 +1,10 @@
 //! A running cluster, as tests see it.
 
-use crate::builder::Builder;
+use crate::builder::{BinaryOptions, Builder};
 use crate::error::Error;
 use crate::mode::{Async, Blocking, Mode, Runner};
 use crate::nodes::{NodeAction, NodeStatus};
-use crate::supervisor::{BinaryOptions, Supervisor};
+use crate::supervisor::Supervisor;
 use ottla_system::NodeThreads;
 use ottla_types::NodeId;
 use std::future::pending;

@@ -19,13 +19,13 @@ mod supervisor;
 mod test_defaults;
 mod typed_controls;
 
-pub use builder::{Builder, MAX_BROKERS, MAX_CONTROLLERS, parse_topic};
+pub use builder::{BinaryOptions, Builder, MAX_BROKERS, MAX_CONTROLLERS, parse_topic};
 pub use cluster::{AsyncCluster, Cluster};
 pub use controls::random_seed;
 pub use error::Error;
 pub use mode::{Async, Blocking, Mode};
 pub use nodes::{NodeAction, NodeState, NodeStatus};
 pub use ottla_types::{ErrorCode, NodeId, PartitionId};
-pub use supervisor::{BinaryOptions, Supervisor};
+pub use supervisor::Supervisor;
 pub use test_defaults::add_test_defaults;
 pub use typed_controls::{Fault, Group, GroupMember, GroupWait, LoggedRequest, Placement, Rule};

@@ -1,13 +1,10 @@
 //! Runs the nodes for `Cluster` and for the `ottla` binary. This is not part of the library's public API.
 
-use crate::builder::Builder;
+use crate::builder::{BinaryOptions, Builder};
 use crate::controls::Controls;
 use crate::error::Error;
 use crate::nodes::{NodeAction, NodeStatus, Nodes};
-use ottla_node::broker::NodeOptions;
-use ottla_node::logging::Logging;
 use ottla_types::NodeId;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 /// Runs the nodes of a [`Builder`] and their control API. Its tasks run on the runtime that has prepared it, and the
@@ -15,19 +12,6 @@ use std::sync::Arc;
 pub struct Supervisor {
     pub(crate) nodes: Arc<Nodes>,
     controls: Option<Controls>,
-}
-
-/// The options that only the `ottla` binary sets.
-#[derive(Default)]
-pub struct BinaryOptions {
-    /// Runs only this node, which may belong to a cluster elsewhere. Its configuration replaces the builder's brokers,
-    /// controllers, ports, directory and settings.
-    pub node: Option<NodeOptions>,
-    /// The logging whose levels clients can change. The nodes write to the process's `tracing` subscriber.
-    pub logging: Option<Arc<Logging>>,
-    /// Runs each node of a cluster as a process of this binary. The test controls, chaos and fixtures need the nodes in
-    /// this process, so this has no effect with them.
-    pub program: Option<PathBuf>,
 }
 
 impl Supervisor {
