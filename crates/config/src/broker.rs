@@ -762,6 +762,10 @@ mod tests {
                 "Invalid value a.B for configuration authorizer.class.name: Class a.B could not be found.",
             ),
             (
+                "authorizer.class.name=kafka.security.authorizer.AclAuthorizer",
+                "Invalid value kafka.security.authorizer.AclAuthorizer for configuration authorizer.class.name: Class kafka.security.authorizer.AclAuthorizer could not be found. It needs ZooKeeper, and its replacement is org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            ),
+            (
                 "listener.name.plaintext.principal.builder.class=a.B",
                 "Invalid value a.B for configuration principal.builder.class: Class a.B could not be found.",
             ),

@@ -318,10 +318,12 @@ fn connections(config: &BrokerConfig) -> Checked {
 fn authorizer(class: &str) -> Checked {
     let advice = match class {
         "" | STANDARD_AUTHORIZER => return Ok(()),
-        _ if ZOOKEEPER_AUTHORIZERS.contains(&class) => "It was removed with ZooKeeper in Kafka 4.0. Its replacement is",
-        _ => "Ottla cannot load Java classes, and supports only",
+        _ if ZOOKEEPER_AUTHORIZERS.contains(&class) => {
+            format!(" It needs ZooKeeper, and its replacement is {STANDARD_AUTHORIZER}")
+        }
+        _ => String::new(),
     };
-    let reason = format!("Class {class} could not be found. {advice} {STANDARD_AUTHORIZER}");
+    let reason = format!("Class {class} could not be found.{advice}");
     Err(ConfigError::value("authorizer.class.name", class, &reason))
 }
 
