@@ -78,7 +78,7 @@ fn a_cluster_tells_the_address_of_its_web_ui() {
         let url = cluster.web_ui_url().unwrap();
         cluster.reset().unwrap();
         let port = url.strip_prefix("http://127.0.0.1:").unwrap().parse().unwrap();
-        assert!(http::get(("127.0.0.1", port), "/api/topics").1.contains("orders"));
+        assert!(http::get(("127.0.0.1", port), "/api/cluster").1.contains("orders"));
     }
 }
 
@@ -151,6 +151,7 @@ fn errors_are_typed() {
         start().brokers(3).ports(&[9092, 9093]),
         start().brokers(3).first_broker_id(98),
         start().brokers(3).set("broker.id", 5),
+        start().brokers(3).set("log.dirs", "shared"),
         start().brokers(3).port(9092).set("listeners", "PLAINTEXT://:0"),
         start().brokers(3).set("advertised.listeners", "PLAINTEXT://proxy:443"),
     ] {

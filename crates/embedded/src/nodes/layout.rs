@@ -148,9 +148,12 @@ fn cluster(builder: &Builder, folder: &Path, links: &Links) -> Result<Vec<Member
     let controllers = ids.map(|id| Ok((id, proxy(id)?))).collect::<Result<Vec<_>, Error>>()?;
     let brokers = builder.brokers.unwrap_or(1);
     let mut settings = Properties::from_iter(builder.settings.iter().cloned());
-    if let Some(key) = ["node.id", "broker.id"].iter().find(|key| settings.contains_key(**key)) {
+    if let Some(key) = ["node.id", "broker.id", "log.dirs", "metadata.log.dir"]
+        .iter()
+        .find(|key| settings.contains_key(**key))
+    {
         return Err(Error::Option(format!(
-            "{key} cannot be set for a cluster, because each node needs its own id"
+            "{key} cannot be set for a cluster, because each node needs its own value"
         )));
     }
     let listeners = ClientListeners::take(builder, &mut settings)?;

@@ -281,11 +281,13 @@ impl Nodes {
         let value = |key| description.get(key).map_or("", String::as_str);
         if value("log.dirs") != self.names_of_log_dirs() {
             let reason = format!(
-                "it was saved from {}, and requires the same number of brokers, controllers and log directories",
+                "it was saved from {}, and requires the same number of brokers, controllers and log directories, and \
+                 the same node ids ({})",
                 match value("start") {
                     "ottla" => "a single broker".to_owned(),
                     command => format!("`{command}`"),
-                }
+                },
+                node_ids(value("log.dirs")),
             );
             return Err(unusable(snapshot, reason));
         }
@@ -304,6 +306,11 @@ impl Nodes {
         };
         read().ok_or_else(|| unusable(snapshot, format!("{DESCRIPTION} is damaged")))
     }
+}
+
+/// Returns the node ids in a list of names such as `1-0,1-1,100-0`.
+fn node_ids(log_dirs: &str) -> String {
+    Vec::from_iter(log_dirs.split(',').filter_map(|name| name.strip_suffix("-0"))).join(", ")
 }
 
 fn unusable(fixture: &Path, reason: impl ToString) -> Error {
