@@ -1,7 +1,7 @@
 // The client of the broker's test controls. index.d.ts describes it.
 'use strict'
-const http = require('node:http')
 const path = require('node:path')
+const { send } = require('./http.js')
 const { refuseIfShared } = require('./jest-concurrent.js')
 const { aroundCall } = require('./log.js')
 
@@ -169,7 +169,7 @@ class Controls {
     const given = renameKeys(fields, key => key.replace(/[A-Z]/g, letter => `_${letter.toLowerCase()}`))
     const query = Object.entries(given).map(pair => pair.map(encodeURIComponent).join('=')).join('&')
     const url = this.controlsUrl + target + (method !== 'POST' && query ? `?${query}` : '')
-    const { status, text } = await send(method, url, method === 'POST' ? JSON.stringify(given) : undefined)
+    const { status, text } = await send(method, url, { body: method === 'POST' ? JSON.stringify(given) : '' })
     const json = text.startsWith('{') ? JSON.parse(text) : { error: text.trim() || `Status ${status}` }
     const result = renameKeys(json, key => key.replace(/_([a-z])/g, (_, letter) => letter.toUpperCase()))
     if (status >= 400) throw new (status === 408 ? WaitTimeout : OttlaError)(status, result)
@@ -196,19 +196,6 @@ function renameKeys(value, rename) {
   const entries = Object.entries(value).filter(([, item]) => item !== undefined)
   // The keys of lag_by_partition are names of topics.
   return Object.fromEntries(entries.map(([key, item]) => [rename(key), key === 'lag_by_partition' ? item : renameKeys(item, rename)]))
-}
-
-function send(method, url, body) {
-  return new Promise((resolve, reject) => {
-    // The global agent may use a proxy from the environment. A new one does not, and keeps no connection open.
-    const options = { method, agent: new http.Agent(), headers: { 'Content-Type': 'application/json' } }
-    const request = http.request(url, options, response => {
-      let text = ''
-      response.setEncoding('utf8').on('data', data => { text += data })
-      response.on('error', reject).on('end', () => resolve({ status: response.statusCode, text }))
-    })
-    request.on('error', reject).end(body)
-  })
 }
 
 module.exports = { Controls, OttlaError, Rule, WaitTimeout, clearedUrls, fieldsOf, liveRules, waits }

@@ -3,16 +3,16 @@
 // One warning is also printed for tests that pass: that of a slow rebalance, because nothing else explains the delay.
 'use strict'
 const fs = require('node:fs')
-const net = require('node:net')
 const os = require('node:os')
 const path = require('node:path')
+const { send } = require('./http.js')
 
 // At DEBUG, the broker sums up no similar lines. Otherwise a test could lose its events because of earlier tests.
 const LEVELS = 'admin=debug,group=debug,state=debug,transaction=debug'
 const DETAIL = /^\S+ DEBUG ottla::(admin|group|state|transaction): /
 const EVENT = /^\S+ +(INFO|DEBUG|TRACE) /
 const FAILED_REQUEST = /Request failed error=(\w+) api=(\w+)/
-const SLOW_REBALANCE = 'Rebalance is still waiting for a member'
+const SLOW_REBALANCE = /Rebalance is still waiting for a member|Group was waiting for a member that has timed out/
 const SLOW_REBALANCE_FIX = `\
 If that member has gone without leaving its group, the group waits until the member's session times out.
 To fix this, disconnect every consumer, give each test its own group id, or lower the consumer's session timeout.
@@ -87,7 +87,7 @@ class Excerpt {
   addLine(line) {
     const failed = FAILED_REQUEST.exec(line)
     const isCounted = failed && [...this.#errors.keys()].some(error => error.startsWith(`${failed[2]}: ${failed[1]} `))
-    if (line.includes(SLOW_REBALANCE)) this.slowRebalances.push(line)
+    if (SLOW_REBALANCE.test(line)) this.slowRebalances.push(line)
     if (!EVENT.test(line)) this.warnings.add(line)
     else if (!isCounted && !DETAIL.test(line)) this.events.add(line)
   }
@@ -208,18 +208,11 @@ class Log {
     return excerpt
   }
 
-  /** Resolves to undefined if the broker does not answer. A plain socket is not seen by the HTTP mocks of a test. */
+  /** Resolves to undefined if the broker does not answer. */
   async #journal(after) {
     try {
-      const url = new URL(this.controlsUrl)
-      const socket = net.connect(url.port, url.hostname).setEncoding('utf8')
-      let text = ''
-      await new Promise((resolve, reject) => {
-        socket.setTimeout(TIMEOUT_MS, () => socket.destroy())
-        socket.on('data', data => { text += data }).on('error', reject).on('close', resolve)
-        socket.write(`GET ${url.pathname}/requests?after=${after} HTTP/1.0\r\nHost: ${url.host}\r\n\r\n`)
-      })
-      const journal = JSON.parse(text.slice(text.indexOf('\r\n\r\n')))
+      const { text } = await send('GET', `${this.controlsUrl}/requests?after=${after}`, { timeoutMs: TIMEOUT_MS })
+      const journal = JSON.parse(text)
       return 'last' in journal ? journal : undefined
     } catch {
       return undefined

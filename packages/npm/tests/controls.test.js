@@ -27,6 +27,14 @@ async function send(broker) {
   return Number((await sent.finally(() => producer.disconnect()))[0].baseOffset)
 }
 
+test('an HTTP mock does not intercept the controls', async t => {
+  const broker = await started(t)
+  const refuse = () => { throw new Error('unhandled request') }
+  t.mock.method(http, 'request', refuse)
+  t.mock.method(globalThis, 'fetch', refuse)
+  await broker.clear()
+})
+
 test('rules apply until they are removed, and show in the journal', async t => {
   const broker = await started(t)
   const error = await broker.error('INVALID_RECORD', { api: 'Produce', clientId: 'sh*', times: 'always' })
