@@ -21,10 +21,12 @@ LEVELS = "admin=debug,group=debug,state=debug,transaction=debug"
 _DETAIL = re.compile(r"\S+ DEBUG ottla::(admin|group|state|transaction): ")
 _EVENT = re.compile(r"\S+ +(INFO|DEBUG|TRACE) ")
 _FAILED_REQUEST = re.compile(r"Request failed error=(\w+) api=(\w+)")
-_SLOW_REBALANCE = "Rebalance is still waiting for a member"
+_SLOW_REBALANCE = re.compile(
+    "Rebalance is still waiting for a member|Group was waiting for a member that has timed out"
+)
 SLOW_REBALANCE_FIX = """\
 If that member has gone without leaving its group, the group waits until the member's session times out.
-To fix this, close every consumer, give each test its own group id, or lower session.timeout.ms.
+To fix this, close every consumer, give each test its own group id, or lower the session timeout.
 See "If a test is now slower" in the guide "Switch your tests to Ottla"."""
 _MAX_WARNINGS = 20
 _MAX_EVENTS = 50
@@ -77,7 +79,7 @@ class _Excerpt:
     def add_line(self, line: str) -> None:
         failed = _FAILED_REQUEST.search(line)
         is_counted = failed and any(error.startswith(f"{failed[2]}: {failed[1]} ") for error in self._errors)
-        if _SLOW_REBALANCE in line:
+        if _SLOW_REBALANCE.search(line):
             self.slow_rebalances.append(line)
         if not _EVENT.match(line):
             self.warnings.add(line)

@@ -2,7 +2,7 @@
 
 use crate::events::{Author, audit_change, listed, log_change};
 use crate::logging::GROUPS;
-use ottla_decisions::group::{Cause, Event, MemberSummary, OffsetReset, RebalanceReport};
+use ottla_decisions::group::{Cause, Event, MemberSummary, OffsetReset, Reason, RebalanceReport};
 use ottla_system::standard_error::caused_by;
 use ottla_types::PartitionId;
 use std::collections::BTreeSet;
@@ -85,6 +85,18 @@ fn log_rebalance(report: &RebalanceReport) {
         duration_ms = rebalance.duration_ms,
         also = given(&in_words(later, rebalance.other_causes)),
     );
+    // The other members were without these partitions for a whole session, although no rebalance was slow. The test
+    // libraries print this line to explain a slow test.
+    if first.reason == Reason::SessionTimeout && rebalance.members > 0 {
+        member_line!(
+            DEBUG,
+            "Group was waiting for a member that has timed out",
+            &report.group,
+            [kind = report.kind.name(),],
+            &first.member,
+            timeout_ms = first.timeout_ms(),
+        );
+    }
 }
 
 fn log_slow_rebalance(report: &RebalanceReport, awaited: Option<&MemberSummary>) {
