@@ -112,7 +112,7 @@ def test_nullable_avro_field_shows_its_plain_value_and_can_be_sent_again():
     with node_with_page({"ottla.schema.registry.listeners": "127.0.0.1:$second_port"}) as broker:
         fee = ["null", {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}]
         schema = {"type": "record", "name": "Payment", "fields": [{"name": "fee", "type": fee}]}
-        record = register(broker.second_port, "t-value", "AVRO", json.dumps(schema)) + b"\x02\x02\x1e"
+        record = register(broker.second_port, "t-value", "AVRO", schema) + b"\x02\x02\x1e"
         producer = Producer(broker.client_config())
         producer.produce("t", record)
         assert producer.flush(60) == 0

@@ -25,9 +25,9 @@ FLUSHES = "fsync,fdatasync,sync_file_range,syncfs,sync"
         ("cluster --port=0 --brokers=2 --memory --test-controls=0", False),
     ],
 )
-def test_only_data_on_disk_is_flushed(flags, flushes):
+def test_only_data_on_disk_is_flushed(flags, flushes, tmp_path):
     node = Node({"offsets.topic.num.partitions": 1, "log.flush.interval.messages": 1}, flags=f"{flags} --topic=orders")
-    trace = node.dir / "trace"
+    trace = tmp_path / "trace"
     node.wrapper = ["strace", "--follow-forks", "--seccomp-bpf", f"--trace={FLUSHES}", f"--output={trace}"]
     with node:
         node.produce("orders", ["one"])

@@ -102,7 +102,11 @@ impl ClientListeners {
     pub fn of_broker(&self, index: u16, port: u16) -> Result<BrokerListeners, Error> {
         let mut chosen = BrokerListeners::default();
         for listener in &self.listeners {
-            let mut port = if index == 0 { listener.port } else { 0 }.max(port.into());
+            let mut port = if index == 0 && port == 0 {
+                listener.port
+            } else {
+                port.into()
+            };
             if port == 0 {
                 let reservation = PortReservation::new().map_err(Error::io("no free port"))?;
                 port = reservation.port.into();
