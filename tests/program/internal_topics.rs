@@ -1,6 +1,8 @@
 //! Internal topics: settings that were made for a larger cluster, and who may write to them.
 
 use crate::support::client::{Client, TOPIC};
+use crate::support::embedded::connect;
+use crate::support::groups::{coordinator, try_commit};
 use crate::support::log::plain_batch;
 use crate::support::{Start, TestFolder, users};
 use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
@@ -45,6 +47,18 @@ fn a_topic_that_needs_more_brokers_is_logged_once_with_the_remedy() {
         let [line] = lines[..] else { panic!("{topic}: {said}") };
         let parts = [" WARN ", "needs 3 brokers", &format!("{key}=1")];
         assert!(parts.iter().all(|part| line.contains(part)), "{line}");
+    }
+}
+
+/// KafkaJS crashes and restarts its consumer if the first JoinGroup gets COORDINATOR_LOAD_IN_PROGRESS.
+#[test]
+fn the_first_group_of_a_broker_finds_its_coordinator_loaded() {
+    let cluster = ottla::Cluster::builder().topic("t").start().unwrap();
+    for _ in 0..20 {
+        let mut client = connect(&cluster.bootstrap_servers());
+        coordinator(&mut client);
+        assert_eq!(try_commit(&mut client, 0), 0);
+        cluster.reset().unwrap();
     }
 }
 

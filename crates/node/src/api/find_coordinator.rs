@@ -16,7 +16,9 @@ use ottla_messages::find_coordinator_response::{Coordinator, FindCoordinatorResp
 use ottla_types::topics::SHARE_GROUP_STATE;
 use ottla_types::{ErrorCode, NodeId};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::OnceCell;
+use tokio::time::timeout;
 
 /// Kafka's codes for the type of a key.
 const GROUP: i8 = 0;
@@ -26,6 +28,8 @@ const SHARE: i8 = 2;
 const FIRST_VERSION_WITH_LIST: i16 = 4;
 /// First version that may ask for the coordinator of a share group (KIP-932).
 const FIRST_VERSION_WITH_SHARE: i16 = 6;
+/// How long the request that creates `__consumer_offsets` waits for this broker's coordinators.
+const FIRST_LOAD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The group or transactional id whose coordinator a client looks for.
 struct Key<'a> {
@@ -134,7 +138,17 @@ async fn find(
             .ok_or(ErrorCode::InvalidRequest)?,
         _ => return Err(ErrorCode::InvalidRequest),
     };
-    let image = image.get_or_init(|| image_with(metadata, controller, topic)).await;
+    let with_topic = async || {
+        let is_first_group = kind == GROUP && metadata.image().topic(topic).is_none();
+        let image = image_with(metadata, controller, topic).await;
+        if is_first_group {
+            // Empty coordinators load in a moment. A client that arrives earlier backs off for much longer, and
+            // KafkaJS even restarts its consumer.
+            let _ = timeout(FIRST_LOAD_TIMEOUT, groups.until_loaded()).await;
+        }
+        image
+    };
+    let image = image.get_or_init(with_topic).await;
     let partition = match kind {
         TRANSACTION => transactions.partition_of(image, name),
         SHARE => ShareKey::parse(name).and_then(|key| coordinators.shares.partition_of(image, &key)),

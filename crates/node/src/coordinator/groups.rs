@@ -144,6 +144,11 @@ impl GroupCoordinators {
         self.topic.coordinators.move_timers(left).await;
     }
 
+    /// Waits until this broker's coordinators have finished loading.
+    pub async fn until_loaded(&self) {
+        self.topic.coordinators.until_loaded().await;
+    }
+
     /// Stops all coordinators; waiting requests get an error.
     pub fn stop(&self) {
         self.topic.coordinators.resign_all();

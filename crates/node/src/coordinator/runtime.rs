@@ -198,15 +198,23 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         }
     }
 
-    /// Changes the time that the timers have left, because a test has advanced the clock. Returns when the work that
-    /// is due then is committed.
-    pub(crate) async fn move_timers(&self, left: impl Fn(&M::Timer, i64) -> i64) {
+    /// Waits until the current coordinators have finished loading.
+    pub(crate) async fn until_loaded(&self) {
         let shards = Vec::from_iter(self.shards().values().cloned());
-        for shard in &shards {
+        for shard in shards {
             let is_loading = || shard.lock().machine().err() == Some(ErrorCode::CoordinatorLoadInProgress);
             while is_loading() {
                 tokio::time::sleep(TIMER_PAUSE).await;
             }
+        }
+    }
+
+    /// Changes the time that the timers have left, because a test has advanced the clock. Returns when the work that
+    /// is due then is committed.
+    pub(crate) async fn move_timers(&self, left: impl Fn(&M::Timer, i64) -> i64) {
+        self.until_loaded().await;
+        let shards = Vec::from_iter(self.shards().values().cloned());
+        for shard in &shards {
             shard.lock().move_timers(self.clock.uptime(), &left);
             shard.timers_changed.notify_one();
         }
