@@ -3,6 +3,7 @@
 The Java projects are in before_switch/. `switching.follow` explains how the guide marks the changes to them.
 """
 
+import contextlib
 import os
 import re
 import shutil
@@ -13,11 +14,12 @@ import test_packages
 from test_packages import JVM_OPTIONS, RECIPES, edit, maven, maven_with_jar
 from test_testcontainers import VARIABLES
 
-from harness import COMPAT, ottla, run
+from harness import COMPAT, Node, ottla, run
 from support import switching
 from support.containers import PODMAN_NEEDS, Podman
 
 BEFORE = Path(__file__).with_name("before_switch")
+NO_BINARY = [f"-DargLine={JVM_OPTIONS} -Dos.arch=riscv64"]
 
 pytestmark = pytest.mark.slow
 needs_java = pytest.mark.needs("javac", "mvn")
@@ -62,6 +64,28 @@ def test_micronaut_passes_with_the_jar(libraries, monkeypatch):
 
 
 @needs_java
+def test_micronaut_keeps_its_other_kafka_without_a_binary(libraries, monkeypatch):
+    copy_project("micronaut")
+    switching.follow("micronaut")
+    use_tested_jar()
+    # This broker stands for the container of Test Resources, which the test would have to pull.
+    with Node() as broker:
+        monkeypatch.setenv("KAFKA_BOOTSTRAP_SERVERS", f"localhost:{broker.port}")
+        monkeypatch.setenv("KAFKA_AUTO_OFFSET_RESET", "earliest")
+        assert summary(tests=1) in maven_with_jar(libraries, NO_BINARY, "-Dmicronaut.test.resources.enabled=false")
+
+
+@needs_java
+@needs_podman
+@pytest.mark.isolated
+def test_quarkus_uses_dev_services_without_a_binary(libraries, switched_quarkus, monkeypatch):
+    # Ottla's image stands for Kafka's, which the test would have to pull.
+    switching.follow("quarkus-image")
+    with container_engine(monkeypatch):
+        assert summary(tests=3, skipped=1) in maven_with_jar(libraries, "--offline", NO_BINARY)
+
+
+@needs_java
 @needs_podman
 @pytest.mark.isolated
 @pytest.mark.parametrize("project", ["spring", "quarkus"], indirect=True)
@@ -72,10 +96,7 @@ def test_framework_passes_with_the_image(project, monkeypatch):
         tests, container = Path("src/test/java/shop"), "new KafkaContainer.*"
         changed = re.search(container, (tests / "TestcontainersConfiguration.java").read_text())[0]
         edit(tests / "OrdersTest.java", container, changed)
-    with Podman() as podman:
-        podman.build_with_program({"apache": [switching.FULL_IMAGE]})
-        for name, value in (VARIABLES | {"DOCKER_HOST": podman.url}).items():
-            monkeypatch.setenv(name, value)
+    with container_engine(monkeypatch):
         assert summary(tests=2) in maven("--offline test", [f"-DargLine={JVM_OPTIONS}"])
 
 
@@ -106,18 +127,42 @@ def project(request):
     return request.param
 
 
+@pytest.fixture
+def switched_quarkus(libraries):
+    """Like `project`, for the Quarkus project with the jar."""
+    copy_project("quarkus")
+    switching.follow("quarkus-jar")
+    switching.follow("quarkus-companion")
+    use_tested_jar()
+    if "OUTER_UID" not in os.environ:
+        maven_with_jar(libraries, "-Dgroups=none")
+
+
+@contextlib.contextmanager
+def container_engine(monkeypatch):
+    with Podman() as podman:
+        podman.build_with_program({"apache": [switching.FULL_IMAGE]})
+        for name, value in (VARIABLES | {"DOCKER_HOST": podman.url}).items():
+            monkeypatch.setenv(name, value)
+        yield
+
+
 def copy_project(name):
     shutil.copytree(BEFORE / name, ".", dirs_exist_ok=True)
 
 
-def assert_passes_with_jar(libraries, tests):
+def use_tested_jar():
     tested = r"<groupId>${ottla.group}\1<version>${ottla.version}<"
     edit(Path("pom.xml"), "<groupId>[^<]*(</groupId><artifactId>ottla-junit</artifactId>)<version>[^<]*<", tested)
+
+
+def assert_passes_with_jar(libraries, tests):
+    use_tested_jar()
     output = maven_with_jar(libraries)
     assert summary(tests) in output
     # Testcontainers logs the first message if Docker is available, and Quarkus logs the second one if it is not.
     assert "Creating container" not in output and "Docker isn't working" not in output
 
 
-def summary(tests):
-    return f"Tests run: {tests}, Failures: 0, Errors: 0, Skipped: 0\n"
+def summary(tests, skipped=0):
+    return f"Tests run: {tests}, Failures: 0, Errors: 0, Skipped: {skipped}\n"

@@ -141,10 +141,34 @@ def test_jar_avoids_directories_that_other_users_control(packages):
     assert (directory.stat().st_uid, directory.stat().st_mode & 0o777) == (os.getuid(), 0o700)
 
 
+@pytest.mark.needs("user-namespaces")
+@pytest.mark.parametrize("packages", ["libraries"], indirect=True)
+def test_jar_explains_a_temporary_directory_that_allows_no_executables(packages):
+    script = 'mount -t tmpfs -o noexec tmpfs tmp && ! "$@" 2>&1'
+    result = start_from_jar(find(packages, "*.jar"), within=["unshare", "-rm", "sh", "-c", script, "sh"])
+    assert re.search("Permission denied.*java.io.tmpdir.*-Dottla.binary", result.stdout)
+
+
+@pytest.mark.needs("ip", "user-namespaces")
+@pytest.mark.parametrize("packages", ["libraries"], indirect=True)
+def test_jar_gives_the_loopback_address_for_a_listener_on_all_interfaces(packages):
+    Path("Wildcard.java").write_text("""class Wildcard { public static void main(String[] args) {
+        for (String host : new String[] {"", "0.0.0.0"}) {
+            var settings = java.util.Map.of(
+                "listeners", "PLAINTEXT://" + host + ":9092", "advertised.listeners", "PLAINTEXT://localhost:9092");
+            try (var broker = ottla.junit.OttlaBroker.start(settings)) {
+                System.out.println(broker.bootstrapServers());
+            }
+        }}}""")
+    private_network = ["unshare", "-rn", "sh", "-c", 'ip link set lo up && "$@"', "sh"]
+    result = start_from_jar(find(packages, "*.jar"), source="Wildcard.java", within=private_network)
+    assert result.stdout.split() == ["127.0.0.1:9092"] * 2
+
+
 @pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
 def test_jar_prints_each_slow_rebalance_of_a_passing_test_once(packages):
     shutil.copytree(SOURCES / "java/example", ".", dirs_exist_ok=True)
-    output = maven_with_jar(packages, "-Dtest=SlowRebalanceCases$*")
+    output = maven_with_jar(packages, "-Dtest=SlowRebalanceCases$With*")
     warning = r"slow during example.SlowRebalanceCases\$(\S+):\n.*still waiting for a member group=(\S+)"
     assert sorted(re.findall(warning, output)) == [
         ("WithAnnotation", "before-all"),
@@ -157,11 +181,18 @@ def test_jar_prints_each_slow_rebalance_of_a_passing_test_once(packages):
     assert "broker.heartbeat.interval.ms" not in output
 
 
+@pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
+def test_jar_prints_a_slow_rebalance_of_a_broker_that_is_never_closed(packages):
+    shutil.copytree(SOURCES / "java/example", ".", dirs_exist_ok=True)
+    output = maven_with_jar(packages, "-Dtest=SlowRebalanceCases$Unattended")
+    assert re.findall(r"was slow:\n.*still waiting for a member group=(\S+)", output) == ["unattended"]
+
+
 @pytest.mark.slow
 def test_reference_passes_the_tests_with_embedded_kafka(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     copy_spring_project(without=["*WordCountTest.java", "*Cases.java"])
-    assert "Tests run: 12, Failures: 0, Errors: 0, Skipped: 0\n" in maven("test", [f"-DargLine={JVM_OPTIONS}"])
+    assert "Tests run: 13, Failures: 0, Errors: 0, Skipped: 0\n" in maven("test", [f"-DargLine={JVM_OPTIONS}"])
 
 
 @pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
@@ -171,7 +202,7 @@ def test_tests_with_embedded_kafka_pass_after_the_guides_changes(packages, monke
         monkeypatch.setenv("JAVA_HOME", str(jdk_17()))
     switch_spring_project(boot)
     output = maven_with_jar(packages)
-    assert "Tests run: 16, Failures: 0, Errors: 0, Skipped: 0\n" in output
+    assert "Tests run: 17, Failures: 0, Errors: 0, Skipped: 0\n" in output
     assert "kafka.server" not in output
 
 
@@ -184,12 +215,13 @@ def test_without_a_binary_kafka_runs_instead_and_tests_that_need_ottla_are_skipp
         monkeypatch.setenv("JAVA_HOME", str(jdk_17()))
         pretended = "-Dos.arch=riscv64"
     switch_spring_project(boot)
-    tests = "-Dtest=OrdersTest,GetBrokerTest,ContextsTest#ports*,NeedsOttlaCases$*"
+    tests = "-Dtest=OrdersTest,GetBrokerTest,ContextsTest#ports*,AclCases,NeedsOttlaCases$*"
     output = maven_with_jar(packages, [tests, f"-DargLine={JVM_OPTIONS} {pretended}"])
     assert output.count("so @EmbeddedOttla starts Spring's embedded Kafka") == 1
     cases = [case for file in Path("target").glob("*/TEST-*.xml") for case in ElementTree.parse(file).iter("testcase")]
     passed = Counter(re.match(r"\w*", case.get("name"))[0] for case in cases if case.find("skipped") is None)
     assert passed["runs"] == 2 and passed["theListenerAndAConsumerGetAnOrder"] == 1
+    assert passed["theBrokerHasAnAuthorizer"] == 1
     reasons = [ElementTree.tostring(skip, "unicode") for case in cases for skip in case.iter("skipped")]
     assert reasons and all("no Ottla binary for" in reason for reason in reasons)
 
@@ -205,7 +237,7 @@ def test_state_of_kafka_streams_outlives_a_clear(packages):
 @pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
 def test_annotation_works_with_spring_boot_2(packages):
     switch_spring_project("2.7.18", without=["*WordCountTest.java"])
-    assert "Tests run: 12, Failures: 0, Errors: 0, Skipped: 0\n" in maven_with_jar(packages)
+    assert "Tests run: 13, Failures: 0, Errors: 0, Skipped: 0\n" in maven_with_jar(packages)
 
 
 @pytest.mark.parametrize("file", ["python/ottla/_log.py", "npm/log.js", "java/src/main/java/ottla/junit/Excerpt.java"])
@@ -537,12 +569,12 @@ def jdk_17():
     return min(Path("/").glob(JDK_17)).parents[1]
 
 
-def start_from_jar(jar, jdk=None):
+def start_from_jar(jar, jdk=None, source=SOURCES / "java/example/Standalone.java", within=()):
     """Compiles and runs a program that has only the jar, no home directory, and `tmp` for temporary files."""
     Path("tmp").mkdir(exist_ok=True)
     java = jdk / "bin/java" if jdk else "java"
     options = f"{JVM_OPTIONS} -Djava.io.tmpdir=tmp -Duser.home=/nonexistent --class-path"
-    run(java, options, jar, SOURCES / "java/example/Standalone.java", timeout=120)
+    return run(list(within), java, options, jar, source, timeout=120)
 
 
 def maven(*args):

@@ -64,6 +64,17 @@ class AttributesTest {
         assertThat(kafka.getTopics()).doesNotContain("not valid");
     }
 
+    @Test
+    void aTopicThatAnotherClientHasCreatedIsListedAsInSpring() throws Exception {
+        try (Admin admin = Admin.create(Map.of("bootstrap.servers", kafka.getBrokersAsString()))) {
+            admin.createTopics(List.of(new NewTopic("refunds", 1, (short) 1))).all().get();
+        }
+        assertThatThrownBy(() -> kafka.addTopics("refunds")).hasRootCauseInstanceOf(TopicExistsException.class);
+        assertThat(kafka.getTopics()).doesNotContain("refunds");
+        assertThat(kafka.addTopicsWithResults("refunds").get("refunds")).hasCauseInstanceOf(TopicExistsException.class);
+        assertThat(kafka.getTopics().contains("refunds")).isEqualTo(!SpringBootVersion.getVersion().startsWith("4."));
+    }
+
     @Nested
     class Consumers {
         @Test

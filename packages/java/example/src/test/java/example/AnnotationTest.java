@@ -65,12 +65,27 @@ class AnnotationTest {
 
     @Test
     void eachBrokerGetsItsPort() throws Exception {
-        int port;
-        try (var free = new ServerSocket(0)) {
-            port = free.getLocalPort();
-        }
+        int port = freePort();
         try (var context = contextWith(Map.of("count", 2, "ports", new int[] {0, port}))) {
             assertThat(nodes(context.getBean(OttlaBroker.class)).get(1).port()).isEqualTo(port);
+        }
+    }
+
+    @ParameterizedTest
+    @CsvSource(delimiter = '|', textBlock = """
+            1 | false | SASL_PLAINTEXT://localhost:0,PLAINTEXT://localhost:%d
+            3 | false | SASL_PLAINTEXT://localhost:0, PLAINTEXT://localhost:%d
+            1 | true  | PLAINTEXT://localhost:0,SASL_PLAINTEXT://localhost:%d
+            """)
+    void theAddressIsThatOfPortsOrElseOfPlaintext(int count, boolean hasPort, String listeners) throws Exception {
+        int port = freePort();
+        String[] properties = {"listeners=" + listeners.formatted(port), "sasl.enabled.mechanisms=PLAIN",
+                "listener.name.sasl_plaintext.plain.sasl.jaas.config="
+                        + "org.apache.kafka.common.security.plain.PlainLoginModule required user_shop=\"secret\";"};
+        int[] ports = {hasPort ? port : 0};
+        try (var context = contextWith(Map.of("count", count, "ports", ports, "brokerProperties", properties))) {
+            assertThat(context.getEnvironment().getProperty("spring.embedded.kafka.brokers").split(","))
+                    .hasSize(count).anyMatch(address -> address.endsWith(":" + port));
         }
     }
 
@@ -78,6 +93,12 @@ class AnnotationTest {
     void theAnnotationAndThePropertyExcludeEachOther() {
         assertThatThrownBy(new TestContextManager(WithTwoBrokers.class).getTestContext()::getApplicationContext)
                 .hasStackTraceContaining("Use only one of them");
+    }
+
+    private static int freePort() throws Exception {
+        try (var free = new ServerSocket(0)) {
+            return free.getLocalPort();
+        }
     }
 
     private static List<Node> nodes(OttlaBroker broker) throws Exception {

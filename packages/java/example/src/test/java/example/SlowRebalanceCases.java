@@ -57,6 +57,14 @@ class SlowRebalanceCases {
         }
     }
 
+    /** As with Micronaut, no extension knows about this test, and the broker is never closed. */
+    static class Unattended {
+        @Test
+        void waits() {
+            waitForAMember(OttlaBroker.start(new OttlaOptions().topics("orders")), "unattended");
+        }
+    }
+
     static class SlowBean {
         SlowBean(OttlaBroker broker) {
             waitForAMember(broker, "startup");

@@ -5,12 +5,14 @@ import java.io.InputStream;
 import java.io.StringReader;
 import java.io.UncheckedIOException;
 import java.util.Arrays;
+import java.util.Comparator;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.Properties;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.UnaryOperator;
+import java.util.stream.Collectors;
 import org.springframework.core.io.DefaultResourceLoader;
 
 /** The broker that an {@link EmbeddedOttla} describes. It needs neither JUnit nor, for most attributes, Spring. */
@@ -39,6 +41,7 @@ final class AnnotatedBroker {
             topics.add(topic);
         }
         Map<String, String> settings = settings(annotation, placeholders);
+        settings.computeIfPresent("listeners", (key, listeners) -> withSpringsFirst(listeners, attributes));
         broker = OttlaBroker.start(options.brokers(count)
                 .firstBrokerId(0)
                 .ports(attributes.ports())
@@ -65,7 +68,16 @@ final class AnnotatedBroker {
         return settings;
     }
 
-    private static Map<String, String> settings(EmbeddedOttla annotation, UnaryOperator<String> placeholders) {
+    /** Ottla's address is that of its first listener. Spring's has the port in {@code ports}, or a fixed name. */
+    private static String withSpringsFirst(String listeners, Attributes attributes) {
+        int port = attributes.ports().stream().findFirst().orElse(0);
+        String springs = port != 0 ? ".*:" + port : attributes.isKraft() ? "(?i)EXTERNAL:.*" : "(?i)PLAINTEXT:.*";
+        return Arrays.stream(listeners.split(",")).map(String::strip)
+                .sorted(Comparator.comparing(listener -> !listener.matches(springs)))
+                .collect(Collectors.joining(","));
+    }
+
+    static Map<String, String> settings(EmbeddedOttla annotation, UnaryOperator<String> placeholders) {
         Properties properties = new Properties();
         try {
             if (!annotation.brokerPropertiesLocation().isBlank()) {

@@ -42,6 +42,10 @@ final class BrokerUser {
                 && (method == null || user.thread == Thread.currentThread()));
     }
 
+    static boolean isAnyRunning() {
+        return !RUNNING.isEmpty();
+    }
+
     /** Names the running tests that use a broker, or their classes while no test runs. */
     static List<String> namesOfUsers(String controlsUrl) {
         List<BrokerUser> known = RUNNING.stream().filter(user -> user.uses.test(controlsUrl)).toList();

@@ -15,4 +15,9 @@ final class Console {
         boolean isGradle = System.getProperty("org.gradle.test.worker") != null;
         (isGradle ? OF_PROCESS : System.err).println("Ottla: " + message);
     }
+
+    /** Build tools replace System.err, and no longer read their replacement when the JVM shuts down. */
+    static void printAtExit(String message) {
+        OF_PROCESS.println("Ottla: " + message);
+    }
 }

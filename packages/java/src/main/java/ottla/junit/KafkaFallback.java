@@ -4,6 +4,7 @@ import java.lang.reflect.Constructor;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.UnaryOperator;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.support.GenericApplicationContext;
 import org.springframework.core.annotation.AnnotationUtils;
@@ -12,11 +13,15 @@ import org.springframework.core.env.MapPropertySource;
 import org.springframework.kafka.test.context.EmbeddedKafka;
 import org.springframework.test.context.ContextCustomizer;
 import org.springframework.test.context.MergedContextConfiguration;
+import org.springframework.util.StringUtils;
 
 /** Starts Spring's own embedded Kafka for an {@link EmbeddedOttla}, on a platform without a binary. */
 final class KafkaFallback {
     /** This class is not public, but unlike the public API it is the same in Spring Kafka 2, 3 and 4. */
     private static final String CUSTOMIZER = "org.springframework.kafka.test.context.EmbeddedKafkaContextCustomizer";
+    private static final String AUTHORIZER = "authorizer.class.name";
+    private static final String KRAFT_AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    private static final String ZOOKEEPER_AUTHORIZER = "kafka.security.authorizer.AclAuthorizer";
     private static final AtomicBoolean IS_ANNOUNCED = new AtomicBoolean();
 
     private KafkaFallback() {}
@@ -30,7 +35,8 @@ final class KafkaFallback {
         try {
             Constructor<?> customizer = Class.forName(CUSTOMIZER).getDeclaredConstructor(EmbeddedKafka.class);
             customizer.setAccessible(true);
-            ((ContextCustomizer) customizer.newInstance(original(attributes))).customizeContext(context, test);
+            EmbeddedKafka original = original(attributes, context.getEnvironment()::resolvePlaceholders);
+            ((ContextCustomizer) customizer.newInstance(original)).customizeContext(context, test);
         } catch (ReflectiveOperationException error) {
             throw new IllegalStateException("@EmbeddedOttla cannot start Kafka with this spring-kafka-test", error);
         }
@@ -51,9 +57,15 @@ final class KafkaFallback {
     }
 
     /** Attributes that the project's version lacks are ignored. */
-    private static EmbeddedKafka original(Attributes attributes) {
+    private static EmbeddedKafka original(Attributes attributes, UnaryOperator<String> placeholders) {
         Map<String, Object> values = new HashMap<>(AnnotationUtils.getAnnotationAttributes(attributes.annotation()));
         values.putAll(Map.of("count", attributes.count(), "value", attributes.count(), "kraft", attributes.isKraft()));
+        Map<String, String> settings = AnnotatedBroker.settings(attributes.annotation(), placeholders);
+        if (!attributes.isKraft() && settings.getOrDefault(AUTHORIZER, "").strip().equals(KRAFT_AUTHORIZER)) {
+            // Ottla requires KRaft's authorizer, with which a broker on ZooKeeper waits forever. The last value counts.
+            values.put("brokerProperties", StringUtils.addStringToArray(
+                    attributes.annotation().brokerProperties(), AUTHORIZER + "=" + ZOOKEEPER_AUTHORIZER));
+        }
         return MergedAnnotation.of(EmbeddedKafka.class, values).synthesize();
     }
 }

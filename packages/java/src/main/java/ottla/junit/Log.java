@@ -70,7 +70,7 @@ final class Log {
     synchronized List<String> takeSlowRebalances() {
         List<String> warnings = new ArrayList<>();
         slowRebalancesPosition = readLines(slowRebalancesPosition, line -> {
-            if (line.contains(SlowRebalances.WARNING)) {
+            if (SlowRebalances.MESSAGES.stream().anyMatch(line::contains)) {
                 warnings.add(line);
             }
         });

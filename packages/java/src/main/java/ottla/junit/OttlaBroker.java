@@ -30,6 +30,7 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
     private static final Pattern REGISTRY = Pattern.compile("(?m)^The schema registry is at (\\S+)");
     private static final Pattern WEB_UI = Pattern.compile("(?m)^The web UI is at (\\w+://[^/]+/)");
     private static final Pattern READY = Pattern.compile("(?m)^(?:Ottla node \\d+ listens on|The cluster is ready:) (\\S*[^\\s,])");
+    private static final Pattern ALL_INTERFACES = Pattern.compile("(?<=^|,)(\\[::]|0\\.0\\.0\\.0)(?=:)");
     private static final Pattern UNKNOWN_KEYS = Pattern.compile("unknown configuration keys are ignored: (.*)");
     private static final long SECONDS_TO_STOP = 30;
 
@@ -48,9 +49,17 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
         super(find(CONTROLS, output));
         this.process = process;
         this.log = log;
-        bootstrapServers = find(READY, output);
+        bootstrapServers = ALL_INTERFACES.matcher(find(READY, output)).replaceAll("127.0.0.1");
         webUiUrl = find(WEB_UI, output);
         schemaRegistryUrl = find(REGISTRY, output);
+    }
+
+    /**
+     * Returns true if the jar has a binary for this platform, or if {@code ottla.binary} or {@code OTTLA_BINARY} names
+     * one. To skip a test otherwise, use {@code @EnabledIf("ottla.junit.OttlaBroker#isAvailable")}.
+     */
+    public static boolean isAvailable() {
+        return Program.isAvailable();
     }
 
     /** Starts a broker with the default settings, and returns when clients can connect. */
@@ -86,7 +95,7 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
                 Files.delete(log);
             }
         } catch (IOException error) {
-            throw new UncheckedIOException("Ottla cannot be started: " + error.getMessage(), error);
+            throw new UncheckedIOException("Ottla cannot be started: " + error.getMessage() + Program.hint(), error);
         }
     }
 
@@ -102,6 +111,7 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
                 }
                 OttlaBroker broker = new OttlaBroker(process, log, output.toString());
                 log.watch(broker.bootstrapServers, broker.controlsUrl());
+                SlowRebalances.watch(log, process);
                 return broker;
             }
         }

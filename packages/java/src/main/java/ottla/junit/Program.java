@@ -44,6 +44,14 @@ final class Program {
         return unpacked.toString();
     }
 
+    /** Returns advice to append to the error about a binary that cannot be run, or an empty text. */
+    static synchronized String hint() {
+        boolean isRefused = unpacked != null && named().isEmpty() && !Files.isExecutable(unpacked);
+        return isRefused
+                ? ". If java.io.tmpdir does not allow executables, install Ottla and set -Dottla.binary to its path."
+                : "";
+    }
+
     private static String named() {
         return System.getProperty("ottla.binary", System.getenv().getOrDefault("OTTLA_BINARY", ""));
     }

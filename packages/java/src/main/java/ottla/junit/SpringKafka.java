@@ -57,6 +57,12 @@ final class SpringKafka {
         return find(ANNOTATION).isPresent() && find("kafka.server.KafkaConfig").isPresent();
     }
 
+    /** Returns true if {@code addTopicsWithResults} also lists the topics that it fails to create. */
+    static boolean listsTopicsBeforeCreating() {
+        String version = find(BROKER).orElseThrow().getPackage().getImplementationVersion();
+        return version == null || version.matches("(3|4\\.[01])\\..*");
+    }
+
     /** Returns true if {@code @EmbeddedKafka} with these attributes would start Kafka in KRaft mode. */
     static boolean usesKraft(EmbeddedOttla annotation, Class<?> testClass) {
         if (!hasBrokerInterface()) {

@@ -50,7 +50,7 @@ final class SpringKafkaBroker implements EmbeddedKafkaBroker {
 
     @Override
     public void addTopics(String... names) {
-        throwIfFailed(addTopicsWithResults(names));
+        throwIfFailed(create(withDefaults(names)));
     }
 
     @Override
@@ -60,9 +60,7 @@ final class SpringKafkaBroker implements EmbeddedKafkaBroker {
 
     @Override
     public Map<String, Exception> addTopicsWithResults(String... names) {
-        return create(Arrays.stream(names).distinct()
-                .map(name -> new NewTopic(name, annotated.partitions, (short) annotated.count))
-                .toList());
+        return listAndCreate(withDefaults(names));
     }
 
     /** Spring checks only the topics of this overload, and tests assert the beginning of its messages. */
@@ -78,7 +76,21 @@ final class SpringKafkaBroker implements EmbeddedKafkaBroker {
                         "Embedded kafka does not support the requested replication factor: " + topic);
             }
         }
-        return create(List.of(topics));
+        return listAndCreate(List.of(topics));
+    }
+
+    private List<NewTopic> withDefaults(String... names) {
+        return Arrays.stream(names).distinct()
+                .map(name -> new NewTopic(name, annotated.partitions, (short) annotated.count))
+                .toList();
+    }
+
+    /** Tests rely on this to consume from a topic that their application has already created. */
+    private Map<String, Exception> listAndCreate(List<NewTopic> topics) {
+        if (SpringKafka.listsTopicsBeforeCreating()) {
+            topics.forEach(topic -> annotated.topics.add(topic.name()));
+        }
+        return create(topics);
     }
 
     /** The result is null for each topic that was created. */
