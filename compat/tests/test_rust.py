@@ -110,9 +110,7 @@ def test_the_library_exports_every_type_in_its_signatures():
     signatures = "".join(re.findall(r'(?s)class="(?:code-header|rust item-decl)">(.*?)</(?:h\d|pre)>', pages))
     assert 'href="struct.Fault.html"' in signatures
     # rustdoc links a type that is not exported to the internal crate that defines it.
-    internal = set(re.findall(r'href="\.\./(ottla_[^"]*)"', signatures))
-    # ottla-disk implements `From<ReadError> for ErrorCode`. No call of the library takes or returns that type.
-    assert internal == {"ottla_disk/log/read/enum.ReadError.html"}
+    assert set(re.findall(r'href="\.\./(ottla_[^"]*)"', signatures)) == set()
 
 
 @pytest.mark.slow

@@ -191,6 +191,8 @@ impl ReadError {
     }
 }
 
+// The Rust library exports `ErrorCode`, but not `ReadError`.
+#[doc(hidden)]
 impl From<ReadError> for ErrorCode {
     fn from(error: ReadError) -> ErrorCode {
         match error {
