@@ -124,3 +124,21 @@ fn in_sync_replicas_are_not_throttled() {
     (0..PIECES).for_each(|_| write(&mut client, "t"));
     assert!(in_sync(&client.metadata().unwrap()));
 }
+
+#[test]
+fn a_replica_catches_up_although_replicas_in_sync_exceed_the_throttled_rate() {
+    let cluster = Cluster::start(&[SMALL_FETCHES, ("replication.quota.window.num", "2")]);
+    let mut client = fill(&cluster, &["behind"]);
+    cluster.create_topic("busy", &[1, 2]);
+    limit(&mut client, &RATES, PIECE / 2);
+    for topic in ["behind", "busy"] {
+        LISTS.iter().for_each(|list| throttle(&mut client, topic, list, "*"));
+    }
+    (0..PIECES).for_each(|_| write(&mut client, "busy"));
+    reassign(&mut client, "behind", &[1, 2]);
+    let copied = || {
+        write(&mut client, "busy");
+        cluster.log(2, "behind").len()
+    };
+    Deadline::after(TIMEOUT).wait_for(copied, |copied| *copied > PIECE);
+}

@@ -239,7 +239,8 @@ async fn read_within_quotas(
         brokers.replication.bytes_out.add(read.bytes as u64);
     }
     if read.throttled > 0 {
-        brokers.throttles.leader.copied(read.throttled as u64, brokers.now());
+        let throttle = &brokers.throttles.leader;
+        throttle.copied(read.throttled as u64, read.is_throttled_catch_up, brokers.now());
     }
     let for_bytes_ms = quota.map_or(0, |quota| {
         cx.fetched(&quota, read.bytes, read.answers.len(), for_time_ms)

@@ -217,7 +217,8 @@ impl Fetcher {
         }
         let throttle = &self.context.brokers.throttles.follower;
         if let Some(records) = data.records.as_ref().filter(|_| throttle.concerns(key.0, key.1)) {
-            throttle.copied(records.len() as u64, self.now());
+            let is_catch_up = !records.is_empty() && !self.assignment.followed.lock().is_awaited(&key);
+            throttle.copied(records.len() as u64, is_catch_up, self.now());
         }
         let action = self.assignment.followed.lock().read(&key, &asked, data);
         match action {

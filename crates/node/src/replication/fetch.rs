@@ -80,6 +80,8 @@ pub struct Read {
     pub bytes: usize,
     /// The part of `bytes` that counts towards the leader's replication throttle.
     pub throttled: usize,
+    /// Whether some of those bytes are for a replica that is not in sync.
+    pub is_throttled_catch_up: bool,
     /// How many partitions wait for records from remote storage, and whether any has got some.
     remote_loads: u32,
     has_remote: bool,
@@ -316,8 +318,9 @@ impl FetchReader<'_> {
         let bytes = answer.records.as_ref().map_or(0, Records::len);
         if bytes > 0 {
             read.bytes += bytes;
-            if request.follower.is_some() && partition.is_throttled() {
+            if let Some(follower) = request.follower.filter(|_| partition.is_throttled()) {
                 read.throttled += bytes;
+                read.is_throttled_catch_up |= partition.state().is_catching_up(follower.id);
             }
             // A read ends with its segment, so waiting would not bring more.
             read.is_final |= read.bytes < self.min_bytes && partition.is_in_older_segment(offset, request.upto);

@@ -30,6 +30,11 @@ impl Limit {
         i64::from(self.window_seconds) * 1_000
     }
 
+    /// How long copied bytes count.
+    fn remembered_ms(self) -> i64 {
+        i64::from(self.windows).saturating_mul(self.window_ms())
+    }
+
     /// Time that it takes to copy this many bytes at the configured rate.
     fn milliseconds_for(self, bytes: u64) -> i64 {
         let bytes = u128::from(bytes) * 1_000;
@@ -88,7 +93,7 @@ impl Quota {
 
     /// The time at which more may be copied; `now` if that is possible immediately.
     pub fn free_at(&self, now: Uptime) -> Uptime {
-        let remembered_ms = i64::from(self.limit.windows).saturating_mul(self.limit.window_ms());
+        let remembered_ms = self.limit.remembered_ms();
         let mut bytes: u64 = self.windows.iter().map(|window| window.bytes).sum();
         let mut at = now;
         // The measured rate falls as time passes, and whenever the oldest window is dropped.
@@ -109,6 +114,44 @@ impl Quota {
             bytes -= window.bytes;
         }
         at
+    }
+}
+
+/// A quota that also counts replicas which are in sync, although those never wait. If they alone exceed the rate, the
+/// other replicas still get one response at long intervals. In Kafka they would get nothing at all.
+#[derive(Debug, Default)]
+pub struct ReplicationQuota {
+    all: Quota,
+    /// The start of the latest window in which replicas that are not in sync have copied, and their bytes in it.
+    catch_up: Option<(Uptime, u64)>,
+}
+
+impl ReplicationQuota {
+    pub fn set_limit(&mut self, limit: Limit) {
+        self.all.set_limit(limit);
+    }
+
+    /// Counts copied bytes. `is_catch_up` says whether they are for a replica that is not in sync.
+    pub fn copied(&mut self, bytes: u64, is_catch_up: bool, now: Uptime) {
+        self.all.copied(bytes, now);
+        let (began, caught_up) = self.catch_up.get_or_insert((now, 0));
+        if is_catch_up {
+            if now - *began >= self.all.limit.window_ms() {
+                (*began, *caught_up) = (now, 0);
+            }
+            *caught_up = caught_up.saturating_add(bytes);
+        }
+    }
+
+    /// The time at which a replica that is not in sync may copy more; `now` if that is possible immediately.
+    pub fn free_at(&self, now: Uptime) -> Uptime {
+        let Some((began, bytes)) = self.catch_up else {
+            return now;
+        };
+        // This pause keeps the extra responses within the rate, and negligible if the rate is high.
+        let limit = self.all.limit;
+        let longest_pause = limit.remembered_ms().max(limit.milliseconds_for(bytes));
+        self.all.free_at(now).min(now.max(began + longest_pause))
     }
 }
 
@@ -148,6 +191,28 @@ mod tests {
                 (allowed - more..=allowed + allowed / 10 + more).contains(&copied),
                 "{rate}, {piece}: {copied}"
             );
+        }
+    }
+
+    #[test]
+    fn a_replica_catches_up_slowly_even_if_those_in_sync_exceed_the_rate() {
+        for (rate, expected) in [
+            (10_000, vec![11, 31, 51]),
+            (100_000, vec![11, 22, 33, 44, 55]),
+            (0, vec![11]),
+        ] {
+            let (all, catch_up) = (quota(rate), None);
+            let mut quota = ReplicationQuota { all, catch_up };
+            let turns = (0..60).filter(|second| {
+                let now = Uptime(second * 1_000);
+                quota.copied(300_000, false, now);
+                let is_free = quota.free_at(now) == now;
+                if is_free {
+                    quota.copied(200_000, true, now);
+                }
+                is_free
+            });
+            assert_eq!(Vec::from_iter(turns), expected, "{rate}");
         }
     }
 

@@ -7,7 +7,7 @@
 //! `follower.replication.throttled.replicas`. The broker sets the rates, which all listed replicas share. At the limit,
 //! a leader answers without records, and a follower leaves the partition out of its fetches.
 
-use crate::replication::quota::{Limit, Quota};
+use crate::replication::quota::{Limit, ReplicationQuota};
 use arc_swap::ArcSwap;
 use ottla_config::BrokerConfig;
 use ottla_decisions::metadata::{Changes, Image, ResourceKind};
@@ -32,7 +32,7 @@ pub struct Throttle {
     /// Throttled replicas by topic; usually empty. This is read without a lock, because every fetch of a follower
     /// checks it for each partition.
     replicas: ArcSwap<HashMap<Uuid, Replicas>>,
-    quota: Mutex<Quota>,
+    quota: Mutex<ReplicationQuota>,
 }
 
 /// The throttled replicas of one topic.
@@ -68,9 +68,9 @@ impl Throttle {
         }
     }
 
-    /// Counts copied bytes of throttled replicas, whether in sync or not.
-    pub fn copied(&self, bytes: u64, now: Uptime) {
-        self.quota.lock().copied(bytes, now);
+    /// Counts copied bytes of throttled replicas. `is_catch_up` says whether any of these replicas is not in sync.
+    pub fn copied(&self, bytes: u64, is_catch_up: bool, now: Uptime) {
+        self.quota.lock().copied(bytes, is_catch_up, now);
     }
 
     /// The time at which more may be copied; `now` if that is possible immediately.
