@@ -76,6 +76,17 @@ def test_one_setting_turns_off_the_series_of_kafka_exporter_and_no_others(enter)
     wait_for_value(lambda: before - names(), of_exporter)
 
 
+@pytest.mark.needs("kcat")
+def test_followers_cause_no_errors_when_topics_come_and_go(enter):
+    cluster = enter(with_http(Cluster(3, settings={"default.replication.factor": 3})))
+    for topic in "abcde":
+        cluster.create_topic(topic, "--partitions 6")
+        cluster.tool("topics --alter --partitions 9 --topic", topic)
+        cluster.produce(topic, ["x"])
+        cluster.tool("topics --delete --topic", topic)
+    assert [series for series, _ in scrape(*cluster.brokers) if re.search('"Fetch".*UNKNOWN_TOPIC', series)] == []
+
+
 def test_replication_has_bytes_isr_changes_and_the_lag_of_a_follower(enter):
     cluster = enter(with_http(Cluster(2, settings=broker_sessions(6000) | {"replica.fetch.max.bytes": 1})))
     one, two = cluster.brokers

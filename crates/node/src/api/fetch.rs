@@ -17,6 +17,7 @@ use crate::replication::brokers::Brokers;
 use crate::replication::fetch::{ClusterView, FetchReader};
 use crate::replication::fetch_set::ReadMode;
 use crate::replication::fetch_tags::{LogReport, as_repair_request};
+use crate::replication::foreign_followers::OWN_SUFFIX;
 use crate::replication::partition::{FetchIsolation, Follower, Quirks};
 use crate::replication::session::{Fetch, FetchKind, FetchPartition, Key, NO_SESSION, NewSession, SessionRequest};
 use crate::replication::sessionless::{MIN_PARTITIONS, PreviousFetch};
@@ -36,6 +37,7 @@ use ottla_types::clock::milliseconds;
 use ottla_types::{ErrorCode, NodeId, Uuid};
 use std::borrow::Cow;
 use std::collections::HashMap;
+use std::pin::Pin;
 use std::sync::Arc;
 
 /// The version that the readers of kafka-go send.
@@ -402,6 +404,14 @@ impl ClusterView for Client<'_> {
         let topic = topic_of(&self.cx, &self.image, key)?;
         let exists = topic.partition(key.partition).is_some();
         exists.then_some(topic.id).ok_or(ErrorCode::UnknownTopicOrPartition)
+    }
+
+    fn accepts_omissions(&self) -> bool {
+        self.is_node && self.cx.client_id.as_ref().is_some_and(|id| id.ends_with(OWN_SUFFIX))
+    }
+
+    fn changed(&self) -> Pin<Box<dyn Future<Output = bool> + Send + '_>> {
+        Box::pin(self.metadata.published.wait_for(self.image.offset + 1))
     }
 
     fn is_in_rack(&self, broker: NodeId, rack: &str) -> bool {

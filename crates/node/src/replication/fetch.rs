@@ -16,6 +16,7 @@ use ottla_system::Instant;
 use ottla_types::clock::Uptime;
 use ottla_types::{ErrorCode, NodeId, Uuid};
 use std::ops::RangeInclusive;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -33,6 +34,9 @@ const REMOTE_LOADS: RangeInclusive<u32> = 2..=16;
 /// Each attempt reads an index.
 const MAX_MISFITS: u32 = 4;
 
+/// For this long, an unknown partition may only mean that two brokers apply a metadata change at different times.
+const MAX_METADATA_SKEW_MS: i64 = 2_000;
+
 /// Wakes a fetch without making a partition due.
 const NO_SLOT: usize = usize::MAX;
 
@@ -49,6 +53,17 @@ pub trait ClusterView: Send + Sync {
     /// The id of the partition's topic, if the client may read it and the partition exists anywhere in the cluster.
     fn topic_id(&self, key: &Key) -> Result<Uuid, ErrorCode> {
         Ok(key.topic_id)
+    }
+
+    /// Whether the client is a follower that accepts a response without some of its partitions, even the first one of a
+    /// session. Apache Kafka's followers do not.
+    fn accepts_omissions(&self) -> bool {
+        false
+    }
+
+    /// Resolves when there is newer metadata than `refresh` has taken.
+    fn changed(&self) -> Pin<Box<dyn Future<Output = bool> + Send + '_>> {
+        Box::pin(std::future::pending())
     }
 
     /// Whether the client can reach this broker, and it is in this rack.
@@ -91,6 +106,8 @@ pub struct Read {
     misfits: u32,
     /// Whether the response is sent without waiting any longer.
     is_final: bool,
+    /// Whether unknown partitions were left out, because newer metadata may have them.
+    awaits_metadata: bool,
     /// See `ReadRequest::reports`.
     reports: bool,
 }
@@ -123,6 +140,7 @@ impl FetchReader<'_> {
                 deadline = remote_deadline;
             }
             set.inbox.count(read.bytes);
+            let new_metadata = read.awaits_metadata.then(|| self.view.changed());
             // Results take far more memory than the request, so none is kept during the wait.
             drop(read);
             if !is_first {
@@ -139,6 +157,7 @@ impl FetchReader<'_> {
                     biased;
                     () = set.inbox.filled() => {}
                     () = set.prefetch.ended() => {}
+                    Some(_) = async { Some(new_metadata?.await) } => {}
                 }
             };
             let has_timed_out = timeout_at(deadline, has_news).await.is_err();
@@ -199,11 +218,23 @@ impl FetchReader<'_> {
             }
         });
         set.due = due;
-        // Respond at once if a follower asks for unknown partitions: it may have learned of a new topic before this
-        // leader, and soon retries.
+        if unknown.is_empty() {
+            set.unknown_since = None;
+        } else if self.may_omit_unknown(set) {
+            read.awaits_metadata = true;
+            return read;
+        }
+        // Any other follower learns of unknown partitions at once, so that it can retry soon.
         read.is_final |= unknown.len() == set.entries.len() || (self.mode.follower.is_some() && !unknown.is_empty());
         read.answers.append(&mut unknown);
         read
+    }
+
+    /// Whether unknown partitions count as having no news yet. A follower often learns of a new topic before its leader
+    /// does, or of a deleted one after it. An error would make it pause a new partition, and delay the first write.
+    fn may_omit_unknown(&self, set: &mut FetchSet) -> bool {
+        let now = self.brokers.now();
+        self.view.accepts_omissions() && now - *set.unknown_since.get_or_insert(now) < MAX_METADATA_SKEW_MS
     }
 
     /// Adds the news of one partition to `read`. Returns whether the partition is idle.

@@ -11,6 +11,7 @@ use crate::replication::waiters::{Inbox, Subscription};
 use compact_str::CompactString;
 use ottla_decisions::auth::authorizer::Permissions;
 use ottla_messages::fetch_response::{LeaderLog, PartitionData};
+use ottla_types::clock::Uptime;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -26,6 +27,8 @@ pub struct FetchSet {
     pub(super) activity: SessionActivity,
     pub(super) prefetch: Prefetch,
     conditions: Option<Conditions>,
+    /// Since when each read has found a partition that is missing in this broker's metadata.
+    pub(super) unknown_since: Option<Uptime>,
     /// The highest turn of an entry.
     last_turn: u64,
     /// Memory that the partitions use.

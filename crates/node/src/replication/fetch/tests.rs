@@ -1,4 +1,4 @@
-//! The ISR of a partition that is idle in the session of its follower.
+//! The ISR of a partition that is idle in the session of its follower, and partitions that the leader lacks so far.
 
 use super::*;
 use crate::replication::partition::{Follower, Quirks};
@@ -11,6 +11,7 @@ use ottla_records::compress::Compression;
 use ottla_system::Scratch;
 use ottla_types::clock::ManualClock;
 use std::sync::Arc;
+use tokio::sync::watch;
 
 const MAX_LAG_MS: i64 = 30_000;
 
@@ -20,6 +21,23 @@ struct Visits(usize);
 impl ClusterView for Visits {
     fn authorize(&mut self, keys: &mut dyn Iterator<Item = &Key>) {
         self.0 += keys.count();
+    }
+}
+
+/// The metadata of a leader, which has the topic only while the value is true.
+struct LateMetadata(watch::Receiver<bool>);
+
+impl ClusterView for LateMetadata {
+    fn topic_id(&self, key: &Key) -> Result<Uuid, ErrorCode> {
+        (self.0.borrow().then_some(key.topic_id)).ok_or(ErrorCode::UnknownTopicId)
+    }
+
+    fn accepts_omissions(&self) -> bool {
+        true
+    }
+
+    fn changed(&self) -> Pin<Box<dyn Future<Output = bool> + Send + '_>> {
+        Box::pin(async { self.0.clone().wait_for(|is_known| *is_known).await.is_ok() })
     }
 }
 
@@ -89,11 +107,16 @@ impl World {
     /// Returns the number of partitions that were read.
     async fn fetch(&mut self) -> usize {
         let mut visits = Visits(0);
+        self.read(&mut visits, Duration::ZERO).await;
+        visits.0
+    }
+
+    async fn read(&mut self, view: &mut dyn ClusterView, max_wait: Duration) -> Read {
         let mut reader = FetchReader {
             remote_max_wait: Duration::ZERO,
             replicas: &self.replicas,
             brokers: &self.partition.brokers,
-            view: &mut visits,
+            view,
             mode: ReadMode {
                 follower: Some(Follower {
                     id: 2,
@@ -106,11 +129,11 @@ impl World {
             },
             max_bytes: 1,
             min_bytes: 1,
-            max_wait: Duration::ZERO,
+            max_wait,
         };
         let read = reader.read_or_wait(&mut self.set).await;
         self.set.note_response(&read.answers, true);
-        visits.0
+        read
     }
 
     fn append(&self) {
@@ -194,4 +217,31 @@ async fn a_partition_that_was_woken_in_vain_is_idle_again_after_one_fetch() {
     let mut world = World::idle(&[1, 2]).await;
     world.partition.waiters.wake_all();
     assert_eq!([world.fetch().await, world.fetch().await], [1, 0]);
+}
+
+#[tokio::test]
+async fn a_follower_that_knows_a_topic_first_gets_its_records_as_soon_as_the_leader_knows_it() {
+    let mut world = World::idle(&[1, 2]).await;
+    world.append();
+    let (publish, is_known) = watch::channel(false);
+    let mut view = LateMetadata(is_known);
+    let reading = timeout_at(
+        Instant::now() + Duration::from_secs(60),
+        world.read(&mut view, Duration::from_secs(3_600)),
+    );
+    let (read, ()) = tokio::join!(biased; reading, async { publish.send(true).unwrap() });
+    assert!(read.unwrap().bytes > 0);
+}
+
+#[tokio::test]
+async fn a_follower_is_told_of_a_topic_that_stays_unknown() {
+    let mut world = World::idle(&[1, 2]).await;
+    world.append();
+    let mut view = LateMetadata(watch::channel(false).1);
+    let unknown = ErrorCode::UnknownTopicId.code();
+    for (ms, expected) in [(0, None), (MAX_METADATA_SKEW_MS - 1, None), (1, Some(unknown))] {
+        world.clock.advance(ms);
+        let read = world.read(&mut view, Duration::ZERO).await;
+        assert_eq!(read.answers.first().map(|(_, answer)| answer.error_code), expected);
+    }
 }
