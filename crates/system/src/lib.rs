@@ -28,6 +28,7 @@ pub mod log_format;
 pub mod log_limit;
 mod names;
 mod node_threads;
+pub mod outage;
 mod output;
 mod page_cache;
 pub mod pauses;

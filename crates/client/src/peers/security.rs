@@ -80,3 +80,12 @@ fn login(config: &BrokerConfig, listener: &str, mechanism: Option<&str>) -> Resu
     };
     Login::new(mechanism, &key, config.given().get(&key), &keys).map(Some)
 }
+
+/// Returns true if a request has failed because of TLS, authentication or an invalid response. Unlike a node that is
+/// starting or stopping, such a problem does not go away by itself.
+pub fn is_rejection(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidData
+    )
+}

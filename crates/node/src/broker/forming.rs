@@ -16,6 +16,7 @@ use ottla_format::automatic;
 use ottla_messages::describe_cluster_request::DescribeClusterRequest;
 use ottla_messages::describe_cluster_response::{DescribeClusterResponse, Membership};
 use ottla_security::tls;
+use ottla_system::outage::GRACE_PERIOD;
 use ottla_system::{Instant, Tasks};
 use ottla_types::{ErrorCode, NodeId, Uuid};
 use std::io;
@@ -23,7 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use tracing::warn;
+use tracing::{info, warn};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// Voters fetch less often than this node asks, so the answers of one round are too recent to compare with.
@@ -74,16 +75,26 @@ struct PeerQuery<'a> {
 
 impl PeerQuery<'_> {
     async fn await_decision(&self, earlier: &mut Vec<Answer>) -> Decision {
-        let (mut logged, mut logged_at) = (String::new(), Instant::now());
+        let began = Instant::now();
+        let (mut logged, mut logged_at) = (None, began);
         loop {
-            match self.ask_all(earlier).await {
-                Decision::Wait(reason) if reason != logged && logged_at.elapsed() > LOG_INTERVAL => {
-                    warn!("The log directories are empty, so this node is waiting. {reason}");
-                    (logged, logged_at) = (reason, Instant::now());
-                }
-                Decision::Wait(_) => sleep(RETRY_PAUSE).await,
+            let reason = match self.ask_all(earlier).await {
+                Decision::Wait(reason) => reason,
                 decision => return decision,
+            };
+            // Waiting is normal while the other nodes start.
+            let is_overdue = began.elapsed() > GRACE_PERIOD;
+            let message = format!("The log directories are empty, so this node is waiting. {reason}");
+            let line = Some((is_overdue, reason));
+            if line != logged && logged_at.elapsed() > LOG_INTERVAL {
+                if is_overdue {
+                    warn!("{message}");
+                } else {
+                    info!("{message}");
+                }
+                (logged, logged_at) = (line, Instant::now());
             }
+            sleep(RETRY_PAUSE).await;
         }
     }
 

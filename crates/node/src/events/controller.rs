@@ -156,6 +156,7 @@ fn log_token(owner: &str, token_id: &str, expires: Option<Timestamp>, author: &A
 
 fn log_partitions(event: PartitionEvent, reason: Reason, transitions: &[Transition<Vec<NodeId>>], author: &Author) {
     let is_preferred = matches!(reason, Reason::Preferred);
+    let is_starting = matches!(reason, Reason::Broker(_, BrokerEvent::Registered));
     let reason = explain(reason);
     let (message, kind) = match event {
         PartitionEvent::ReassignmentStarted => ("Reassignment started", Kind::Admin(author)),
@@ -170,6 +171,8 @@ fn log_partitions(event: PartitionEvent, reason: Reason, transitions: &[Transiti
             }
             ("Unclean leader election, records may be lost", Kind::Harmful(&reason))
         }
+        // The leader was down before, and is about to return. This is how a cluster starts after all its nodes stopped.
+        PartitionEvent::LeaderLost if is_starting => ("Partition has no leader", Kind::Normal(&reason)),
         PartitionEvent::LeaderLost => ("Partition has no leader", Kind::Harmful(&reason)),
         PartitionEvent::IsrShrunk => ("ISR shrunk", Kind::Normal(&reason)),
     };

@@ -13,10 +13,12 @@ use crate::replication::follower::{FollowerProgress, Range, Step};
 use crate::replication::foreign_followers::OWN_SUFFIX;
 use compact_str::CompactString;
 use ottla_client::peers::broker::RemoteBroker;
+use ottla_client::peers::security::is_rejection;
 use ottla_config::BrokerConfig;
 use ottla_decisions::metadata::{Image, MetadataVersion};
 use ottla_messages::fetch_response::{FetchResponse, PartitionData};
 use ottla_system::blocking::may_take_long;
+use ottla_system::outage::GRACE_PERIOD;
 use ottla_types::clock::{Uptime, milliseconds};
 use ottla_types::{ErrorCode, LeaderEpoch, Offset, PartitionKey};
 use std::collections::HashMap;
@@ -39,6 +41,8 @@ pub struct Fetcher {
     broker_epoch: Arc<AtomicI64>,
     /// How many requests to the leader have failed in a row.
     failures: u32,
+    /// When the first of those requests was sent; `None` once the failure was logged.
+    failing_since: Option<Uptime>,
     /// Value of `Replicas::failures` when the logs were looked up.
     failed_logs: usize,
     /// Whether the last response has shown that the leader needs more or fewer fetchers.
@@ -63,6 +67,7 @@ impl Fetcher {
             session: Session::default(),
             broker_epoch,
             failures: 0,
+            failing_since: None,
             failed_logs: 0,
             has_load_changed: false,
         }
@@ -81,7 +86,7 @@ impl Fetcher {
             };
             if let Err(error) = self.fetch(content, now, until).await {
                 self.session.start_over();
-                self.failed(&error).await;
+                self.failed(&error, now).await;
             }
         }
         if let Some(fetchers) = self.context.fetchers.upgrade() {
@@ -295,10 +300,16 @@ impl Fetcher {
         Ok(found)
     }
 
-    /// Pauses after a failed request. The error is logged once, until the leader answers again.
-    async fn failed(&mut self, error: &io::Error) {
-        // The second failure in a row is the one that is logged, so a single lost connection causes no warning.
-        if self.failures == 1 {
+    /// Pauses after a request that was `sent` at that time has failed. The error is logged once, until the leader
+    /// answers again.
+    async fn failed(&mut self, error: &io::Error, sent: Uptime) {
+        if self.failures == 0 {
+            self.failing_since = Some(sent);
+        }
+        // A leader that is starting or has just stopped is no reason for a warning.
+        let now = self.now();
+        let is_due = |since: &mut Uptime| is_rejection(error) || since.until(now) >= GRACE_PERIOD;
+        if self.failing_since.take_if(is_due).is_some() {
             warn!("Cannot replicate from broker {}: {error}", self.leader.id);
         }
         let longest = (self.context.config)().replica_fetch_backoff_ms().into();
