@@ -207,7 +207,16 @@ fn answer_ids(cx: &Context, image: &Image, ids: &BTreeSet<Uuid>) -> (Topics, Top
 async fn create(cx: &Context, metadata: &Metadata, controller: &ControllerAccess, names: Vec<CompactString>) {
     let config = metadata.config();
     let topics = names.into_iter().map(|name| creatable(&config, name));
-    controller.create_topics(cx, topics.collect()).await;
+    let results = controller.create_topics(cx, topics.collect()).await;
+    let exists = |code| {
+        matches!(
+            ErrorCode::from_code(code),
+            ErrorCode::None | ErrorCode::TopicAlreadyExists
+        )
+    };
+    if !results.is_empty() && results.iter().all(|result| exists(result.error_code)) {
+        cx.report.note_routine_error(ErrorCode::UnknownTopicOrPartition);
+    }
 }
 
 fn unknown(name: &CompactString, error: ErrorCode) -> MetadataResponseTopic {

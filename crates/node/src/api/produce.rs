@@ -432,7 +432,7 @@ impl Appender<'_> {
             return Err(transactional::several());
         }
         let partition = self.partitions.replicas.find(self.image, id, data.index)?;
-        let proof = self.proofs.at(place, self.cx.prefix.version)?;
+        let proof = self.proofs.at(self.cx, place)?;
         let now = self.partitions.clock.now();
         let refused = &self.cx.peer.refused_batches;
         let producer = |id| {

@@ -10,14 +10,15 @@ use ottla_decisions::metadata::Image;
 use ottla_messages::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTransaction};
 use ottla_messages::add_partitions_to_txn_response::{AddPartitionsToTxnResponse, AddPartitionsToTxnResult};
 use ottla_messages::writer::MAX_STRING_LENGTH;
-use ottla_system::RuntimeHandle;
 use ottla_system::locks::DASHMAP_SHARDS;
+use ottla_system::outage::Outage;
+use ottla_system::{Instant, RuntimeHandle};
 use ottla_types::{ErrorCode, NodeId};
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
-use tracing::info;
+use tracing::warn;
 
 /// Version of AddPartitionsToTxn. Every broker since Apache Kafka 3.8 supports it.
 const VERSION: i16 = 5;
@@ -98,7 +99,7 @@ impl TxnVerifier {
 
 /// Sends the requests for one broker. Runs until the last sender is dropped.
 async fn carry(pool: Arc<BrokerPool>, broker: NodeId, mut questions: mpsc::Receiver<Question>) {
-    let mut left = None;
+    let (mut left, mut outage) = (None, None);
     while let Some(first) = match left.take() {
         Some(question) => Some(question),
         None => questions.recv().await,
@@ -120,9 +121,18 @@ async fn carry(pool: Arc<BrokerPool>, broker: NodeId, mut questions: mpsc::Recei
             transactions: transactions.collect(),
             ..AddPartitionsToTxnRequest::default()
         };
+        let began = Instant::now();
         let answer = pool.ask(User::TxnVerification, broker, |_| VERSION, &request).await;
         if let Err(error) = &answer {
-            info!("broker {broker} could not verify transactions: {error}");
+            // Producers retry, so a coordinator that restarts is no reason for a warning.
+            let outage = outage.get_or_insert_with(|| Outage::new(began));
+            if outage.note_failure(began, Instant::now()) {
+                warn!(
+                    "Transactional writes fail, because their coordinator, broker {broker}, does not answer: {error}"
+                );
+            }
+        } else {
+            outage = None;
         }
         distribute_response(asked, answer);
     }

@@ -21,8 +21,8 @@ use ottla_system::standard_error::caused_by;
 use ottla_types::clock::milliseconds;
 use ottla_types::{ErrorCode, NodeId, Uuid};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tracing::{Level, enabled, info};
 
@@ -88,6 +88,8 @@ pub struct Report {
     transactional_id: Option<CompactString>,
     /// `None` unless the request log is on for this client.
     details: Option<Arc<Details>>,
+    /// An error that is no failure in this response.
+    routine_error: OnceLock<ErrorCode>,
 }
 
 struct Details {
@@ -158,6 +160,7 @@ impl RequestLog {
             group: None,
             transactional_id: None,
             details: None,
+            routine_error: OnceLock::new(),
         }
     }
 
@@ -183,6 +186,11 @@ impl RequestLog {
 impl Report {
     pub fn audit_log(&self) -> &AuditLog {
         &self.log.audit_log
+    }
+
+    /// Keeps this error of the response from being logged as a failure, because it only tells the client to ask again.
+    pub fn note_routine_error(&self, error: ErrorCode) {
+        self.routine_error.get_or_init(|| error);
     }
 
     pub fn is_timed(&self) -> bool {
@@ -222,13 +230,16 @@ impl Context {
     }
 
     fn log_response(&self, response: &dyn Mentions) {
-        let errors = Errors::of(response);
+        let mut errors = Errors::of(response);
         let log = &self.report.log;
         for (code, count) in &errors.counts {
             *log.errors.lock().entry((self.prefix.key, *code)).or_default() += count;
         }
         let details = self.report.details.as_deref();
         if !details.is_some_and(|details| self.log_request(details, &errors)) {
+            if let Some(routine) = self.report.routine_error.get() {
+                errors.counts.remove(&routine.code());
+            }
             self.log_failure(&errors);
         }
     }

@@ -125,11 +125,11 @@ impl Proofs {
 
     /// The proof for the batch at this position of the request. It is `Proof::Missing` if the coordinator was not asked
     /// about the batch.
-    pub fn at(&self, place: PositionInRequest, version: i16) -> Result<Proof, Refusal> {
+    pub fn at(&self, cx: &Context, place: PositionInRequest) -> Result<Proof, Refusal> {
         let found = self.0.binary_search_by_key(&place, |(place, _)| *place);
         let proof = found.ok().and_then(|found| self.0.get(found));
         proof.map_or(Ok(Proof::Missing), |(_, proof)| {
-            proof.map_err(|error| refusal(error, version))
+            proof.map_err(|error| refusal(cx, error))
         })
     }
 }
@@ -154,7 +154,7 @@ fn written_by(partitions: &Partitions, image: &Image, topic: Uuid, data: &Partit
 
 /// Translates an error from the transaction's coordinator. Old producers give up after errors that are only temporary.
 /// With NotEnoughReplicas they retry, and do not look for another leader.
-fn refusal(error: ErrorCode, version: i16) -> Refusal {
+fn refusal(cx: &Context, error: ErrorCode) -> Refusal {
     let passes = match error {
         ErrorCode::NetworkException
         | ErrorCode::CoordinatorLoadInProgress
@@ -162,11 +162,13 @@ fn refusal(error: ErrorCode, version: i16) -> Refusal {
         | ErrorCode::NotCoordinator => true,
         // The coordinator does not know another topic of the request. That one gets its own error.
         ErrorCode::OperationNotAttempted => true,
-        ErrorCode::ConcurrentTransactions => version < 12,
+        ErrorCode::ConcurrentTransactions => cx.prefix.version < 12,
         _ => false,
     };
     let (code, message) = match error {
         _ if passes => {
+            // No replicas are missing, so a line with this error would mislead.
+            cx.report.note_routine_error(ErrorCode::NotEnoughReplicas);
             let why = format_compact!(
                 "Unable to verify the partition has been added to the transaction. Underlying error: {}",
                 error.name()
