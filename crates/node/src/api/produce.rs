@@ -14,6 +14,7 @@
 //! the batch out of the log, so the producer cannot tell whether it will be committed.
 
 mod disk_waits;
+mod misdirected;
 mod restore;
 mod transactional;
 
@@ -373,6 +374,16 @@ impl Appender<'_> {
                 return encode(data.index, Err(ErrorCode::RequestTimedOut.into()));
             };
             self.note_refusal(&appended, numbered);
+            if let (Err(refusal), Ok(id)) = (&appended, target)
+                && refusal.code == ErrorCode::NotLeaderOrFollower
+            {
+                misdirected::note(
+                    self.cx,
+                    self.image,
+                    self.partitions.replica_manager.brokers.own,
+                    (id, data.index),
+                );
+            }
             self.answer(data.index, appended)
         });
         let partition_responses = answers.collect();

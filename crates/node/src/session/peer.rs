@@ -38,7 +38,7 @@ pub struct Peer {
     /// The batches that this client will send again.
     pub refused_batches: Arc<RefusedBatches>,
     /// Values of handlers, one for each type. They are dropped when the connection ends.
-    kept: Arc<[OnceLock<Box<dyn Any + Send + Sync>>; 2]>,
+    kept: Arc<[OnceLock<Box<dyn Any + Send + Sync>>; 3]>,
     /// The endpoint that this client is told for this broker, if it differs from the registered one.
     pub advertised: Option<Endpoint>,
 }
