@@ -8,9 +8,10 @@ use ottla_text::json::Json;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+/// The name of the statements that log what retention has deleted. Their lines are summarized by topic.
+pub const RETENTION: &str = "retention";
+
 const WINDOW: Duration = Duration::from_secs(10);
-/// All causes together may have this many times the lines of one.
-const MAX_BUSY_CAUSES: usize = 2;
 /// The lines of further causes are written as they are, which needs no memory.
 const MAX_AUDITED_CAUSES: usize = 1_000;
 /// A summary names the subjects of its lines up to this length.
@@ -22,6 +23,8 @@ pub struct Statement {
     pub id: usize,
     /// How many of its lines one cause may have in a window.
     pub max_lines: usize,
+    /// The same for all causes together.
+    pub max_total_lines: usize,
     /// Its own window lasts this many of the usual ones.
     pub windows: usize,
     /// Whether its summaries must name every subject, and never mix causes. Its caller has to limit it then.
@@ -68,7 +71,7 @@ impl LogLimit {
         if statement.is_audited && by_cause.len() >= MAX_AUDITED_CAUSES && !by_cause.contains_key(&cause) {
             return Some(line);
         }
-        let has_room = statement.is_audited || all.written < MAX_BUSY_CAUSES * statement.max_lines;
+        let has_room = statement.is_audited || all.written < statement.max_total_lines;
         if !has_room && !by_cause.contains_key(&cause) {
             all.leave_out(line);
             return None;
@@ -106,7 +109,7 @@ impl LogLimit {
                     summaries.extend(own.summarize(statement.max_lines));
                     own.written > 0
                 });
-                summaries.extend(all.summarize(MAX_BUSY_CAUSES * statement.max_lines));
+                summaries.extend(all.summarize(statement.max_total_lines));
                 all.written += by_cause.values().map(|own| own.written).sum::<usize>();
                 all.written > 0
             },
@@ -175,6 +178,7 @@ mod tests {
     const STATEMENT: Statement = Statement {
         id: 1,
         max_lines: 2,
+        max_total_lines: 4,
         windows: 1,
         is_audited: false,
     };

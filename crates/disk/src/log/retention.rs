@@ -13,6 +13,8 @@ use crate::storage::limits;
 use crate::storage::replace::remove_if_there;
 use crate::storage::segment::Segment;
 use ottla_records::validate::Rejection;
+use ottla_system::log_limit::RETENTION;
+use ottla_system::standard_error::caused_by;
 use ottla_types::clock::ClockAdvances;
 use ottla_types::{Offset, Timestamp};
 use std::io;
@@ -146,7 +148,10 @@ impl Log {
         if start > from {
             let deleted = &segments[..segment_of(&segments, start)];
             let (segments, bytes, reason) = (deleted.len(), bytes_of(deleted), retention.reason(deleted, now));
-            info!(replica = %self.name, from, to = start, segments, bytes, reason, "Retention deleted segments");
+            let (replica, to) = (&*self.name, start);
+            caused_by(self.topic(), || {
+                info!(name: RETENTION, replica, from, to, segments, bytes, reason, "Retention deleted segments");
+            });
         }
         Ok(Some(start))
     }

@@ -4,7 +4,7 @@ use crate::logging::{ADMIN, AUTHORIZER, GROUPS, Levels, RECOVERY, REQUESTS};
 use arc_swap::ArcSwap;
 use ottla_system as system;
 use ottla_system::log_format::Line;
-use ottla_system::log_limit::Statement;
+use ottla_system::log_limit::{RETENTION, Statement};
 use ottla_system::standard_error;
 use ottla_text::json::Json;
 use std::fmt::Debug;
@@ -26,6 +26,8 @@ const MAX_SIMILAR_LINES: usize = 10;
 const MAX_SIMILAR_CHANGES: usize = 100;
 /// A broker with many partitions may take minutes to recover, so those lines are summed up for a minute.
 const RECOVERY_WINDOWS: usize = 6;
+/// Retention deletes segments all the time, so each topic has one line and one summary in five minutes.
+const RETENTION_WINDOWS: usize = 30;
 
 /// Crates whose modules would mean little without the name of the crate.
 const NAMED_CRATES: [&str; 5] = ["format", "http", "page", "system", "tls"];
@@ -62,13 +64,17 @@ impl<S: Subscriber> Layer<S> for Lines {
         if line.target == REQUESTS || self.0.load().of(&line.target) >= Level::DEBUG {
             return standard_error::write_line(&line.format());
         }
+        let (max_lines, max_total_lines, windows) = match (about.name(), line.target.as_str()) {
+            (RETENTION, _) => (1, 2 * MAX_SIMILAR_LINES, RETENTION_WINDOWS),
+            (RECOVERY, _) => (MAX_SIMILAR_LINES, 2 * MAX_SIMILAR_LINES, RECOVERY_WINDOWS),
+            (_, ADMIN | AUTHORIZER | GROUPS) => (MAX_SIMILAR_CHANGES, 2 * MAX_SIMILAR_CHANGES, 1),
+            _ => (MAX_SIMILAR_LINES, 2 * MAX_SIMILAR_LINES, 1),
+        };
         let statement = Statement {
             id: std::ptr::from_ref(about).addr(),
-            max_lines: match line.target.as_str() {
-                ADMIN | AUTHORIZER | GROUPS => MAX_SIMILAR_CHANGES,
-                _ => MAX_SIMILAR_LINES,
-            },
-            windows: if about.name() == RECOVERY { RECOVERY_WINDOWS } else { 1 },
+            max_lines,
+            max_total_lines,
+            windows,
             // Each of these changes has cost a record in the metadata log, and needs the rights of an administrator.
             is_audited: line.target == ADMIN
                 && about

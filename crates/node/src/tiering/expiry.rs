@@ -4,6 +4,8 @@
 use crate::quorum::current::CurrentMetadata;
 use crate::tiering::{JobError, RemoteLogManager, TieredReplica, blocking};
 use ottla_disk::log::Tiering;
+use ottla_system::log_limit::RETENTION;
+use ottla_system::standard_error::caused_by;
 use ottla_tier::catalog::Listed;
 use ottla_tier::health::Operation;
 use ottla_tier::records::State;
@@ -123,13 +125,12 @@ impl RemoteLogManager {
                      The previous leader has deleted them, or that topic has lost records"
                 );
             }
-            let name = format!("{}-{}", partition.topic, partition.index);
+            let (topic, index) = (partition.topic.clone(), partition.index);
             blocking(move || replica.partition.delete_records(log_start)).await?;
-            info!(
-                replica = name,
-                from = before,
-                to = log_start,
-                "Retention deleted remote segments"
+            let (replica, from, to) = (format!("{topic}-{index}"), before, log_start);
+            caused_by(
+                topic,
+                || info!(name: RETENTION, replica, from, to, "Retention deleted remote segments"),
             );
         }
         if let Err(error) = self.claim_store().await {
