@@ -76,6 +76,20 @@ def test_one_setting_turns_off_the_series_of_kafka_exporter_and_no_others(enter)
     wait_for_value(lambda: before - names(), of_exporter)
 
 
+def test_broker_info_has_the_address_for_clients(enter):
+    settings = {
+        "listeners": "PLAINTEXT://127.0.0.1:$port,CLIENTS://127.0.0.1:$second_port",
+        "advertised.listeners": "PLAINTEXT://127.0.0.1:$port,CLIENTS://wrong.example:9092",
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CLIENTS:PLAINTEXT,CONTROLLER:PLAINTEXT",
+    }
+    [broker] = enter(with_http(Cluster(1, broker_settings=settings))).brokers
+    assert values("kafka_broker_info", broker) == {'address="wrong.example:9092",id="1"': 1}
+    assert values("ottla_advertised_listener_info", broker) == {
+        f'address="{broker.address}",id="1",listener="PLAINTEXT"': 1,
+        'address="wrong.example:9092",id="1",listener="CLIENTS"': 1,
+    }
+
+
 @pytest.mark.needs("kcat")
 def test_followers_cause_no_errors_when_topics_come_and_go(enter):
     cluster = enter(with_http(Cluster(3, settings={"default.replication.factor": 3})))

@@ -198,6 +198,7 @@ async fn metrics(node: Arc<MonitoredNode>) -> Response {
                 groups::write(&positions, &mut exposition);
                 topics::write(&node, &mut exposition);
             }
+            topics::write_listeners(&node, &mut exposition);
             groups::write_unknown(&positions, &mut exposition);
         }
         controller::write(&node, &mut exposition);

@@ -6,7 +6,7 @@
 use crate::monitoring::MonitoredNode;
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::Gauge;
-use ottla_decisions::metadata::{Image, Partition};
+use ottla_decisions::metadata::{Endpoint, Image, Partition};
 use ottla_types::{Offset, PartitionId};
 use std::collections::HashMap;
 
@@ -53,18 +53,43 @@ pub fn write(node: &MonitoredNode, exposition: &mut Exposition) {
 fn write_cluster(node: &MonitoredNode, image: &Image, exposition: &mut Exposition) {
     let serving = || image.brokers().filter(|broker| !broker.fenced);
     exposition.single("kafka_brokers", Gauge, "Active brokers.", serving().count());
-    let listener = &node.services.metadata.config().inter_broker_listener;
+    let internal = &node.services.metadata.config().inter_broker_listener;
     let mut family = exposition.family("kafka_broker_info", Gauge, "1 for each active broker.");
     for broker in serving() {
-        if let Some(endpoint) = broker.endpoint(listener) {
-            let address = format!("{}:{}", endpoint.host, endpoint.port);
-            family.is(&[("address", &address), ("id", &broker.id)], 1);
+        // kafka_exporter is a client, so it shows the address that clients are given.
+        let for_clients = broker
+            .endpoints
+            .iter()
+            .find(|it| !it.listener.eq_ignore_ascii_case(internal));
+        if let Some(endpoint) = for_clients.or(broker.endpoints.first()) {
+            family.is(&[("address", &address(endpoint)), ("id", &broker.id)], 1);
         }
     }
     let mut family = exposition.family("kafka_topic_partitions", Gauge, "Partitions of a topic.");
     for topic in image.topics() {
         family.is(&[("topic", &topic.name)], topic.partitions().len());
     }
+}
+
+/// Writes the address that this broker has registered for each of its listeners.
+pub fn write_listeners(node: &MonitoredNode, exposition: &mut Exposition) {
+    let (id, image) = (node.services.metadata.node_id, node.services.metadata.image());
+    let about = "1 for each address that this broker advertises.";
+    let mut family = exposition.family("ottla_advertised_listener_info", Gauge, about);
+    for endpoint in image.broker(id).iter().flat_map(|broker| &broker.endpoints) {
+        family.is(
+            &[
+                ("address", &address(endpoint)),
+                ("id", &id),
+                ("listener", &endpoint.listener),
+            ],
+            1,
+        );
+    }
+}
+
+fn address(endpoint: &Endpoint) -> String {
+    format!("{}:{}", endpoint.host, endpoint.port)
 }
 
 fn write_partitions(reported: &[Reported<'_>], exposition: &mut Exposition) {
