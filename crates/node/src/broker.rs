@@ -95,7 +95,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::time::timeout_at;
-use tracing::{error, warn};
+use tracing::{error, info, warn};
 
 /// Closing a log mostly waits for flushes, and a disk completes many of those at once.
 const CLOSING_THREADS_PER_DIR: usize = 32;
@@ -124,7 +124,10 @@ pub async fn serve(
         () = node.cut_off() => {}
         failure = failed(&node.quorum) => return Err(failure),
     }
+    let id = node.services.metadata.node_id;
+    info!(node = id, "Node is shutting down");
     node.stop().await;
+    info!(node = id, "Node has stopped");
     Ok(())
 }
 

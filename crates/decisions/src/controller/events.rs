@@ -6,7 +6,7 @@
 use crate::auth::scram::Mechanism;
 use crate::controller::{Note, Outcome};
 use crate::metadata::{
-    Acl, ConfigResource, Image, LeaderRecovery, MetadataRecord, Partition, QuotaEntity, ResourceKind,
+    Acl, ConfigResource, Endpoint, Image, LeaderRecovery, MetadataRecord, Partition, QuotaEntity, ResourceKind,
 };
 use compact_str::CompactString;
 use ottla_config::describe::is_broker_secret;
@@ -56,7 +56,7 @@ pub enum Event {
     Credential {
         user: CompactString,
         mechanism: &'static str,
-        is_deleted: bool,
+        change: CredentialChange,
     },
     /// `expires` is `None` if the token was removed.
     Token {
@@ -70,8 +70,17 @@ pub enum Event {
         to: i16,
     },
     ControllerUnregistered(NodeId),
-    Broker(NodeId, BrokerEvent),
+    /// A broker that has registered comes with the endpoints that it advertises.
+    Broker(NodeId, BrokerEvent, Vec<Endpoint>),
     Partitions(PartitionEvent, Reason, Vec<Transition<Vec<NodeId>>>),
+}
+
+/// What has happened to the SCRAM credential of a user for one mechanism.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CredentialChange {
+    Created,
+    Replaced,
+    Deleted,
 }
 
 /// The partitions that a topic gets.
@@ -142,9 +151,13 @@ pub fn events<R>(image: &Image, Outcome { records, notes, .. }: &Outcome<R>) -> 
     }
     // The record of a broker may come after the changes that it causes.
     let is_silent = notes.iter().any(|note| matches!(note, Note::Silent { .. }));
-    let brokers = Vec::from_iter(records.iter().filter_map(|record| of_broker(image, record, is_silent)));
-    let cause = brokers.first().map(|(id, event)| Reason::Broker(*id, *event));
-    let mut events = Vec::from_iter(brokers.into_iter().map(|(id, event)| Event::Broker(id, event)));
+    let (mut events, mut cause) = (Vec::new(), None);
+    for record in records {
+        if let Some((id, event)) = of_broker(image, record, is_silent) {
+            cause.get_or_insert(Reason::Broker(id, event));
+            events.push(Event::Broker(id, event, endpoints(record)));
+        }
+    }
     events.extend(new_partitions(image, records));
     let mut partitions = BTreeMap::<_, Vec<_>>::new();
     // That the partitions of the only broker come and go with it is no news.
@@ -183,6 +196,13 @@ fn of_broker(image: &Image, record: &MetadataRecord, is_silent: bool) -> Option<
             _ => (!log_dirs.is_empty()).then_some((*broker_id, BrokerEvent::LogDirFailed)),
         },
         _ => None,
+    }
+}
+
+fn endpoints(record: &MetadataRecord) -> Vec<Endpoint> {
+    match record {
+        MetadataRecord::RegisterBroker(record) => record.end_points.iter().map(Endpoint::from).collect(),
+        _ => Vec::new(),
     }
 }
 
@@ -226,10 +246,10 @@ fn is_of_new_topic(image: &Image, config: &ConfigRecord) -> bool {
 
 /// The event of a record that is one by itself.
 fn of_setting(image: &Image, record: &MetadataRecord) -> Option<Event> {
-    let credential = |user: &CompactString, mechanism, is_deleted| Event::Credential {
+    let credential = |user: &CompactString, mechanism, change| Event::Credential {
         user: user.clone(),
         mechanism: Mechanism::from_number(mechanism).map_or("", Mechanism::name),
-        is_deleted,
+        change,
     };
     Some(match record {
         MetadataRecord::RemoveTopic(record) => Event::TopicDeleted {
@@ -240,8 +260,13 @@ fn of_setting(image: &Image, record: &MetadataRecord) -> Option<Event> {
         MetadataRecord::AccessControlEntry(record) => Event::AclCreated(Acl::from_record(record)),
         MetadataRecord::RemoveAccessControlEntry(record) => Event::AclDeleted(image.acls().get(record.id)?.clone()),
         MetadataRecord::ClientQuota(record) => of_quota(image, record),
-        MetadataRecord::UserScramCredential(record) => credential(&record.name, record.mechanism, false),
-        MetadataRecord::RemoveUserScramCredential(record) => credential(&record.name, record.mechanism, true),
+        MetadataRecord::UserScramCredential(record) => match image.scram(&record.name, record.mechanism) {
+            Some(_) => credential(&record.name, record.mechanism, CredentialChange::Replaced),
+            None => credential(&record.name, record.mechanism, CredentialChange::Created),
+        },
+        MetadataRecord::RemoveUserScramCredential(record) => {
+            credential(&record.name, record.mechanism, CredentialChange::Deleted)
+        }
         MetadataRecord::DelegationToken(record) => Event::Token {
             owner: record.owner.clone(),
             id: record.token_id.clone(),

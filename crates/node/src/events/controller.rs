@@ -5,13 +5,19 @@ use crate::events::{Author, admin, partitions};
 use crate::logging::STATE;
 use crate::logging::audit::AuditLog;
 use ottla_decisions::auth::resource::{Operation, PatternType, Permission, ResourceType};
-use ottla_decisions::controller::events::{Actor, BrokerEvent, Event, PartitionEvent, Reason, Transition};
-use ottla_decisions::metadata::{Acl, ConfigResource, QuotaEntity, ResourceKind};
+use ottla_decisions::controller::events::{
+    Actor, BrokerEvent, CredentialChange, Event, PartitionEvent, Reason, Transition,
+};
+use ottla_decisions::metadata::{Acl, ConfigResource, Endpoint, QuotaEntity, ResourceKind};
 use ottla_system::locks::Mutex;
 use ottla_text::calendar;
 use ottla_types::{NodeId, Offset, Timestamp};
 use std::collections::VecDeque;
 use tracing::{info, warn};
+
+/// The old value of a config or a quota that was not set. The controller cannot tell which value applied instead,
+/// because that depends on the configuration file of each broker, or on the client.
+const DEFAULT: &str = "<default>";
 
 /// The events of decisions that are not committed yet. There are as many as wait for the metadata log.
 pub struct PendingEvents {
@@ -97,34 +103,44 @@ fn log(event: Event, author: &Author) {
             key,
             from,
             to,
-        } => log_config(&resource, &key, from.as_deref(), to.as_deref(), author),
+        } => log_config(
+            &resource,
+            &key,
+            from.as_deref().unwrap_or(DEFAULT),
+            to.as_deref(),
+            author,
+        ),
         Event::AclCreated(acl) => log_acl("ACL created", &acl, author),
         Event::AclDeleted(acl) => log_acl("ACL deleted", &acl, author),
         Event::Quota { entity, key, from, to } => {
             let message = if to.is_some() { "Quota set" } else { "Quota deleted" };
-            admin!(author, message, entity = name_of(&entity), key = key.as_str(), from, to);
+            let (entity, key) = (name_of(&entity), key.as_str());
+            match from {
+                Some(from) => admin!(author, message, entity, key, from, to),
+                None => admin!(author, message, entity, key, from = DEFAULT, to),
+            }
         }
         Event::Credential {
             user,
             mechanism,
-            is_deleted,
+            change,
         } => {
-            let message = if is_deleted {
-                "SCRAM credential deleted"
-            } else {
-                "SCRAM credential set"
+            let message = match change {
+                CredentialChange::Created => "SCRAM credential created",
+                CredentialChange::Replaced => "SCRAM credential changed",
+                CredentialChange::Deleted => "SCRAM credential deleted",
             };
             admin!(author, message, user = user.as_str(), mechanism);
         }
         Event::Token { owner, id, expires } => log_token(&owner, &id, expires, author),
         Event::Feature { name, from, to } => admin!(author, "Feature level changed", feature = name.as_str(), from, to),
         Event::ControllerUnregistered(controller) => admin!(author, "Controller unregistered", controller),
-        Event::Broker(broker, event) => log_broker(broker, event, author),
+        Event::Broker(broker, event, endpoints) => log_broker(broker, event, &endpoints, author),
         Event::Partitions(event, reason, transitions) => log_partitions(event, reason, &transitions, author),
     }
 }
 
-fn log_config(resource: &ConfigResource, key: &str, from: Option<&str>, to: Option<&str>, author: &Author) {
+fn log_config(resource: &ConfigResource, key: &str, from: &str, to: Option<&str>, author: &Author) {
     let name = |kind| (resource.kind == kind).then_some(resource.name.as_str());
     admin!(
         author,
@@ -200,9 +216,13 @@ fn name_of(QuotaEntity(parts): &QuotaEntity) -> String {
     Vec::from_iter(parts).join(",")
 }
 
-fn log_broker(broker: NodeId, event: BrokerEvent, author: &Author) {
+fn log_broker(broker: NodeId, event: BrokerEvent, endpoints: &[Endpoint], author: &Author) {
     match event {
-        BrokerEvent::Registered => info!(target: STATE, broker, "Broker registered"),
+        BrokerEvent::Registered => {
+            let url = |endpoint: &Endpoint| format!("{}://{}:{}", endpoint.listener, endpoint.host, endpoint.port);
+            let advertised_listeners = Vec::from_iter(endpoints.iter().map(url)).join(",");
+            info!(target: STATE, broker, advertised_listeners, "Broker registered");
+        }
         BrokerEvent::Unfenced => info!(target: STATE, broker, "Broker is serving clients"),
         BrokerEvent::ShuttingDown => info!(target: STATE, broker, "Broker is shutting down"),
         BrokerEvent::Left => info!(target: STATE, broker, "Broker has left at its own request"),
