@@ -50,6 +50,8 @@ def test_each_administrative_change_is_logged_once_with_its_client_and_without_s
     plan.write_text(json.dumps({"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": [2]}]}))
     acl = "--allow-principal User:bob --operation Read --topic t"
     password = "listener.name.plaintext.ssl.key.password"
+    scram = f"configs --alter --user bob --add-config SCRAM-SHA-256=[password={SECRET}]"
+    quota = "configs --alter --user bob --add-config producer_byte_rate"
     changes = [
         (
             "topics --create --topic t --replica-assignment 1 --config flush.ms=5",
@@ -60,14 +62,17 @@ def test_each_administrative_change_is_logged_once_with_its_client_and_without_s
             "configs --alter --topic t --add-config flush.ms=6",
             {"message": "Config set", "topic": "t", "key": "flush.ms", "from": "5", "to": "6"},
         ),
+        ("configs --alter --topic t --add-config flush.messages=7", {"key": "flush.messages", "from": "<default>"}),
         ("configs --alter --topic t --delete-config flush.ms", {"message": "Config deleted", "from": "6"}),
         (f"configs --alter --broker 1 --add-config {password}={SECRET}", dict(key=password, to="[hidden]", broker="1")),
         (f"{BROKERS} --add-config ottla.logging.requests.slow.ms=7", dict(broker="all", to="7")),
         ("configs --alter --broker-logger 1 --add-config net=WARN", dict(logger="net", to="WARN")),
         (f"acls --add {acl}", dict(message="ACL created", resource="t", acl_principal="User:bob", operation="READ")),
         (f"acls --remove --force {acl}", dict(message="ACL deleted", resource="t", permission="ALLOW")),
-        (f"configs --alter --user bob --add-config SCRAM-SHA-256=[password={SECRET}]", dict(user="bob")),
-        ("configs --alter --user bob --add-config producer_byte_rate=9", dict(entity="user:bob", to=9)),
+        (scram, dict(message="SCRAM credential created", user="bob")),
+        (scram, dict(message="SCRAM credential changed", user="bob")),
+        (f"{quota}=9", {"entity": "user:bob", "from": "<default>", "to": 9}),
+        (f"{quota}=8", {"entity": "user:bob", "from": 9, "to": 8}),
         (f"delete-records --offset-json-file {offsets}", dict(message="Records deleted", topic="t", to="1")),
         (
             f"reassign-partitions --execute --reassignment-json-file {plan}",
@@ -135,6 +140,18 @@ def test_retention_says_what_it_has_deleted_and_why(enter, limit):
     only(node, **{"replica": "t-0", "from": 0, "to": 2, "segments": 1, "reason": limit.replace("=", " is ")})
 
 
+def test_retention_has_one_line_and_one_summary_for_each_topic(enter):
+    node = enter(Node(JSON | {"log.retention.check.interval.ms": 50, "log.initial.task.delay.ms": 0}))
+    for topic, rounds in ("busy", 4), ("quiet", 1):
+        node.create_topic(topic, "--config retention.bytes=0")
+        for end in range(1, rounds + 1):
+            node.produce(topic, ["a"])
+            wait_for_value(lambda: node.kcat("-Q -t", f"{topic}:0:-2").split()[-1], str(end))
+    node.stop()
+    logged = [(line["replica"], line["to"], line.get("similar_lines")) for line in lines(node) if "segments" in line]
+    assert logged == [("busy-0", 1, None), ("quiet-0", 1, None), ("busy-0", 4, 3)]
+
+
 def test_fenced_producer_and_its_successor_are_named(enter):
     node = enter(Node(JSON))
     node.create_topic("t")
@@ -166,6 +183,112 @@ def test_restart_beside_many_partitions_takes_at_most_50_lines_on_each_node(ente
     print(*logs, sep="\n")
     assert max(log.count("\n") for log in logs) <= 50
     assert re.search(r"Leader changed .*partitions=\d\d+ reason=\"broker 1 ", "".join(logs))
+
+
+def warnings(*nodes):
+    return [line for node in nodes for line in node.current_log().splitlines() if re.search("WARN|ERROR", line)]
+
+
+def test_start_and_restart_of_a_single_node_log_no_warning(enter):
+    node = enter(Node())
+    node.create_topic("t")
+    node.stop()
+    node.start()
+    assert "WARN" not in node.log()
+
+
+def test_start_and_restart_of_a_local_cluster_log_no_warning(enter):
+    cluster = enter(Node(flags="cluster --port $port --dir $dir/nodes"))
+
+    def logs():
+        return [path.read_text() for path in sorted(cluster.dir.glob("nodes/*.log"))]
+
+    cluster.create_topic("t")
+    assert len(logs()) >= 3 and "WARN" not in "".join(logs())
+    cluster.stop()
+    before = logs()
+    cluster.start()
+    assert "WARN" not in "".join(log.removeprefix(old) for log, old in zip(logs(), before, strict=True))
+
+
+def test_stopped_broker_says_so(enter):
+    [broker] = enter(Cluster(1, 1, JSON)).brokers
+    broker.stop()
+    assert [line["message"] for line in lines(broker, node=1)] == ["Node is shutting down", "Node has stopped"]
+
+
+@pytest.mark.parametrize(
+    ("controllers", "settings"),
+    [(0, {"ottla.auto.format.enable": "true"}), slow(0, {}), slow(3, {})],
+    ids=["empty", "formatted", "separate controllers"],
+)
+def test_start_and_restarts_of_a_cluster_log_no_warning(enter, controllers, settings):
+    cluster = enter(Cluster(3, controllers, settings | {"default.replication.factor": 3}))
+    cluster.create_topic("t", "--partitions 3")
+    for node in cluster.nodes:
+        cluster.wait_until_in_sync()
+        node.stop()
+        assert warnings(*cluster.nodes) == []
+        cluster.start()
+    cluster.stop()
+    cluster.start()
+    cluster.wait_until_in_sync()
+    assert warnings(*cluster.nodes) == []
+
+
+def test_controller_that_stays_unreachable_causes_a_warning(enter):
+    cluster = enter(Cluster(1, 3, {"initial.broker.registration.timeout.ms": 10_000}))
+    stopped = cluster.controllers[0]
+    stopped.stop()
+    expected = f"The controller at {stopped.address} cannot be reached"
+    wait_until(lambda: any(expected in line for line in warnings(*cluster.nodes)))
+
+
+def test_only_a_topic_that_is_not_created_is_a_failed_request(enter):
+    cluster = enter(Cluster(2, 1, JSON))
+    cluster.produce("by-librdkafka", ["a"])
+    cluster.tool("console-producer --topic by-tool", input="a\n")
+    cluster.call("Metadata", 9, topics=[dict(name="not-asked-for")], allow_auto_topic_creation=False)
+    # The controller rejects this name, because it collides with an existing one in the names of metrics.
+    for name in "a.b", "a_b":
+        cluster.call("Metadata", 9, topics=[dict(name=name)], allow_auto_topic_creation=True)
+    cluster.stop()
+    assert [line["topics"] for line in lines(*cluster.nodes, message="Request failed")] == ["not-asked-for", "a_b"]
+
+
+@pytest.mark.slow
+def test_writes_that_a_wrong_advertised_address_misdirects_cause_a_warning(enter):
+    cluster = Cluster(2, 1, JSON)
+    one, two = cluster.brokers
+    for node in cluster.brokers:
+        node.settings |= {
+            "listeners": "PLAINTEXT://127.0.0.1:$port,BROKERS://127.0.0.1:$second_port",
+            "advertised.listeners": f"PLAINTEXT://{one.address},BROKERS://127.0.0.1:$second_port",
+            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,BROKERS:PLAINTEXT,CONTROLLER:PLAINTEXT",
+            "inter.broker.listener.name": "BROKERS",
+        }
+    enter(cluster).create_topic_on("t", "2")
+    registered = only(cluster.controller, message="Broker registered", broker=2)
+    assert registered["advertised_listeners"] == f"PLAINTEXT://{one.address},BROKERS://127.0.0.1:{two.second_port}"
+    producer = Producer(cluster.client_config({"client.id": "shop"}))
+    producer.produce("t", b"x")
+    line = only(one, level="WARN", error="NOT_LEADER_OR_FOLLOWER", topic="t", partition=0, client_id="shop")
+    assert (line["leader"], line["leader_address"]) == (2, one.address)
+    producer.purge()
+
+
+def test_write_that_waits_for_its_transaction_coordinator_is_no_failed_request(enter):
+    cluster = enter(Cluster(2, 1, JSON))
+    one, two = cluster.brokers
+    cluster.create_topic_on("__transaction_state", "2")
+    cluster.create_topic_on("t", "1")
+    two.stop()
+    batch = encode_batch([(None, b"x")], 7777, 0, 0, is_transactional=True)
+    data = [dict(name="t", partition_data=[dict(index=0, records=batch)])]
+    [response] = one.call("Produce", 8, transactional_id="pay", acks=-1, timeout_ms=50_000, topic_data=data).responses
+    assert "Unable to verify" in response.partition_responses[0].error_message
+    one.stop()
+    assert lines(one, message="Request failed") == [] and "transaction" not in one.log()
 
 
 def test_idle_cluster_logs_nothing(enter):
