@@ -97,7 +97,7 @@ impl Client {
         let mut groups = BTreeMap::new();
         let brokers = self.brokers("findAllBrokers").await;
         // Each broker only lists the groups that it coordinates.
-        for (broker, _) in brokers.map_err(|_| ClientError::general("Failed to find brokers to send ListGroups"))? {
+        for (broker, _) in brokers.map_err(|cause| cause.hidden_by("Failed to find brokers to send ListGroups"))? {
             let listed = self.ask("listGroups", To::Node(broker), &request).await?;
             ClientError::check(listed.error_code, None)?;
             let listed = listed.groups.into_iter();

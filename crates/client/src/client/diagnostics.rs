@@ -1,10 +1,11 @@
 //! Tells the user of a tool why a broker cannot be reached, while the client keeps trying.
 //!
 //! Kafka's clients retry for a minute before they fail, and then report only a timeout. The state here belongs to the
-//! process, so that a tool with several clients prints each reason once. Nothing is recorded until `report_to` is
-//! called, which a broker never does.
+//! process, so that a tool with several clients prints each reason once. Nothing is recorded until `report_to` or
+//! `give_up_after` is called, which a broker never does.
 
-use crate::client::settings::ClientSettings;
+use crate::client::failure::ClientError;
+use crate::client::settings::{ClientSettings, DEFAULT_TIMEOUT_MS};
 use crate::peers::connection::OtherProtocol;
 use ottla_config::voters::Address;
 use ottla_system::Instant;
@@ -32,6 +33,16 @@ static REPORT: OnceLock<fn(&str)> = OnceLock::new();
 /// Recent failures by their message.
 static FAILURES: Mutex<BTreeMap<String, Streak>> = Mutex::new(BTreeMap::new());
 
+static PATIENCE: OnceLock<Duration> = OnceLock::new();
+static CONTACT: Mutex<Contact> = Mutex::new(Contact::NotTried);
+
+/// Whether any broker has ever responded to this process.
+enum Contact {
+    NotTried,
+    Failing { since: Instant, last: ClientError },
+    Made,
+}
+
 /// A series of equal failures at one address.
 struct Streak {
     first: Instant,
@@ -53,6 +64,36 @@ pub enum Step {
 /// From now on, passes a line to `report` for each failure that lasts.
 pub fn report_to(report: fn(&str)) {
     REPORT.get_or_init(|| report);
+}
+
+/// From now on, calls fail early if no broker has responded since the first attempt, and that was this long ago.
+pub fn give_up_after(patience: Duration) {
+    PATIENCE.get_or_init(|| patience);
+}
+
+/// Returns why the last attempt to connect failed, if no broker has ever responded. Needs `give_up_after`.
+pub fn never_reached() -> Option<ClientError> {
+    match &*CONTACT.lock() {
+        Contact::Failing { last, .. } => Some(last.clone()),
+        Contact::NotTried | Contact::Made => None,
+    }
+}
+
+/// Fails if it is time to give up. A user who has raised the timeout wants to wait for the cluster.
+pub(super) fn check_patience(settings: &ClientSettings) -> Result<(), ClientError> {
+    let Some(patience) = PATIENCE.get() else { return Ok(()) };
+    let is_raised = settings.timeout > Duration::from_millis(DEFAULT_TIMEOUT_MS);
+    match &*CONTACT.lock() {
+        Contact::Failing { since, last } if !is_raised && since.elapsed() >= *patience => Err(last.clone()),
+        _ => Ok(()),
+    }
+}
+
+/// Records that a broker has responded on a new connection.
+pub(super) fn note_response() {
+    if PATIENCE.get().is_some() {
+        *CONTACT.lock() = Contact::Made;
+    }
 }
 
 /// Awaits a step of a new connection, and notes if it fails or takes long.
@@ -107,6 +148,9 @@ pub(super) fn reason(step: Step, error: &io::Error, settings: &ClientSettings) -
 
 /// Records a failure that began at `since`, and reports it if it has lasted long enough.
 fn note(address: &Address, settings: &ClientSettings, reason: &str, since: Instant) {
+    if PATIENCE.get().is_some() {
+        note_failed_contact(address, reason, since);
+    }
     let Some(report) = REPORT.get() else { return };
     let origin = if settings.bootstrap.contains(address) {
         ""
@@ -118,6 +162,17 @@ fn note(address: &Address, settings: &ClientSettings, reason: &str, since: Insta
     if is_due(&mut FAILURES.lock(), &line, since, Instant::now()) {
         report(&line);
     }
+}
+
+fn note_failed_contact(Address { host, port }: &Address, reason: &str, since: Instant) {
+    let mut contact = CONTACT.lock();
+    let since = match *contact {
+        Contact::NotTried => since,
+        Contact::Failing { since, .. } => since,
+        Contact::Made => return,
+    };
+    let last = ClientError::general(&format!("Cannot connect to {host}:{port}: {reason}."));
+    *contact = Contact::Failing { since, last };
 }
 
 /// Adds a failure to its streak. Returns `true` once for each streak, when it has lasted for `GRACE`.

@@ -4,6 +4,8 @@ use ottla_messages::Message;
 use ottla_types::ErrorCode;
 use ottla_types::error_code::constant;
 
+const CALL_TIMEOUT: &str = "Timed out waiting for a node assignment. Call: ";
+
 /// An error code with its message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
@@ -11,6 +13,8 @@ pub struct ClientError {
     /// `ErrorCode::None` for a failure that the protocol has no code for.
     pub code: ErrorCode,
     message: String,
+    /// The real error, where Kafka's client reports only a general one.
+    cause: Option<Box<ClientError>>,
 }
 
 impl ClientError {
@@ -18,15 +22,31 @@ impl ClientError {
         ClientError {
             code,
             message: message.into(),
+            cause: None,
         }
     }
 
     /// No broker answered in time.
     pub fn timeout(call: &str) -> ClientError {
+        ClientError::new(ErrorCode::RequestTimedOut, format!("{CALL_TIMEOUT}{call}"))
+    }
+
+    /// Returns true if this error comes from `timeout`, and not from a broker.
+    pub fn is_call_timeout(&self) -> bool {
+        self.message.starts_with(CALL_TIMEOUT)
+    }
+
+    /// Wraps this error in a general one, as Kafka's client does for some calls.
+    pub fn hidden_by(self, message: &str) -> ClientError {
         ClientError {
-            code: ErrorCode::RequestTimedOut,
-            message: format!("Timed out waiting for a node assignment. Call: {call}"),
+            cause: Some(Box::new(self)),
+            ..ClientError::general(message)
         }
+    }
+
+    /// Returns the error that `hidden_by` has wrapped, or else this one.
+    pub fn root_cause(&self) -> &ClientError {
+        self.cause.as_deref().unwrap_or(self)
     }
 
     /// The connection was lost.
@@ -36,18 +56,15 @@ impl ClientError {
 
     /// An error for which the protocol has no error code.
     pub fn general(message: &str) -> ClientError {
-        ClientError {
-            code: ErrorCode::None,
-            message: message.to_owned(),
-        }
+        ClientError::new(ErrorCode::None, message)
     }
 
     /// The other side does not support the request, or has no version in common with this client.
     pub fn unsupported<Q: Message>() -> ClientError {
-        ClientError {
-            code: ErrorCode::UnsupportedVersion,
-            message: format!("The node does not support {}", constant(api_name::<Q>())),
-        }
+        ClientError::new(
+            ErrorCode::UnsupportedVersion,
+            format!("The node does not support {}", constant(api_name::<Q>())),
+        )
     }
 
     /// Whether the user lacks rights on the cluster, a topic or a transactional id.
@@ -86,10 +103,7 @@ impl ClientError {
         let code = ErrorCode::from_code(code);
         match code {
             ErrorCode::None => Ok(()),
-            _ => Err(ClientError {
-                code,
-                message: message.unwrap_or(code.text()).to_owned(),
-            }),
+            _ => Err(ClientError::new(code, message.unwrap_or(code.text()))),
         }
     }
 }

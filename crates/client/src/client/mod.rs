@@ -187,6 +187,7 @@ impl Client {
                     Err(_) => {}
                 }
             }
+            diagnostics::check_patience(&self.settings)?;
             if Instant::now() + BACKOFF >= until {
                 return Err(ClientError::timeout(call));
             }
@@ -365,6 +366,9 @@ impl Client {
             Some(_) => asking.await?,
             None => diagnostics::watch(Step::FirstRequest, address, &self.settings, asking).await?,
         };
+        if known.is_none() {
+            diagnostics::note_response();
+        }
         self.open.push(link);
         Ok(answer)
     }

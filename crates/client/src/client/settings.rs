@@ -7,6 +7,9 @@ use ottla_security::tls::client_security;
 use ottla_tls::Security;
 use std::time::Duration;
 
+/// The default of `default.api.timeout.ms`.
+pub(super) const DEFAULT_TIMEOUT_MS: u64 = 60_000;
+
 /// The settings of a client.
 #[derive(Clone)]
 pub struct ClientSettings {
@@ -51,7 +54,7 @@ impl ClientSettings {
             security: client_security(given)?,
             login,
             client_id: given.get("client.id").cloned().unwrap_or_else(|| default_id.to_owned()),
-            timeout: milliseconds("default.api.timeout.ms", 60_000)?,
+            timeout: milliseconds("default.api.timeout.ms", DEFAULT_TIMEOUT_MS)?,
             request_timeout: milliseconds("request.timeout.ms", 30_000)?,
             connect_timeout: milliseconds("socket.connection.setup.timeout.ms", 10_000)?,
             max_response_bytes: None,

@@ -2,6 +2,7 @@
 //! producer id, and for transactions. It also starts one sender for each broker.
 
 use crate::client::Client;
+use crate::client::diagnostics::check_patience;
 use crate::client::failure::ClientError;
 use crate::client::producer::queue::{Batch, Identity, Queue};
 use crate::client::producer::sender::Sender;
@@ -79,8 +80,10 @@ async fn learn(shared: &Arc<Shared>, client: &mut Client, senders: &mut Tasks<()
     let mut state = shared.state.lock();
     let response = match response {
         Ok(response) => response,
-        // Waiting does not help against a wrong password, so the next `send` reports it.
-        Err(failure) if failure.code == ErrorCode::SaslAuthenticationFailed => {
+        // Waiting does not help against a wrong password or address, so the next `send` reports it.
+        Err(failure)
+            if failure.code == ErrorCode::SaslAuthenticationFailed || check_patience(client.settings()).is_err() =>
+        {
             let unknown = state.topics.values_mut().filter(|topic| topic.is_unknown());
             return unknown.for_each(|topic| topic.failure = Some(failure.clone()));
         }
