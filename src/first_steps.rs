@@ -15,21 +15,22 @@ pub fn show(address: &str, web_ui_url: Option<&str>) {
     }
     // After `cargo run`, the program is not on the PATH.
     let program = shell_word(&std::env::args_os().next().unwrap_or_default().to_string_lossy());
-    let is_default = ["localhost:9092", "127.0.0.1:9092"].contains(&address);
+    let is_default =
+        ["localhost:9092", "127.0.0.1:9092"].contains(&address) && std::env::var_os("OTTLA_BOOTSTRAP_SERVER").is_none();
     let server = if is_default {
         String::new()
     } else {
-        format!("--bootstrap-server {address} ")
+        format!(" --bootstrap-server {address}")
     };
-    let topic = format!("{server}--topic greetings");
+    let topic = format!("greetings{server}");
     let page = match web_ui_url {
         Some(url) => format!("{OPEN} {url}"),
         None => format!("restart with --http 8080, then run: {OPEN} http://localhost:8080"),
     };
     announce(format!(
         "\nClients connect to {address}. Try these in another terminal:\n\n  \
-         write:   echo hello | {program} console-producer {topic}\n  \
-         read:    {program} console-consumer {topic} --from-beginning --max-messages 1\n  \
+         write:   echo hello | {program} produce {topic}\n  \
+         read:    {program} consume {topic} --from-beginning --max-messages 1\n  \
          web UI:  {page}\n"
     ));
 }

@@ -1,5 +1,7 @@
 """Behaviour that Kafka 4.4 has added, on Ottla and on that release. protocol-tests/ compares single responses."""
 
+import subprocess
+
 import pytest
 from confluent_kafka import KafkaError, Producer
 
@@ -48,7 +50,8 @@ def test_a_share_group_reads_an_added_partition_from_its_first_record(cluster):
 
 def test_no_replica_is_assigned_to_a_cordoned_broker(cluster, request):
     def refusal(*command):
-        return cluster.tool(*command, check=False).partition("includes broker 2, but ")[2].split("\n")[0]
+        errors = cluster.tool(*command, check=False, stderr=subprocess.STDOUT)
+        return errors.partition("includes broker 2, but ")[2].split("\n")[0]
 
     cluster.create_topic_on("manual", "1")
     cluster.tool("configs --alter --broker 2 --add-config cordoned.log.dirs=*")

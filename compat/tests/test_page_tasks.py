@@ -104,7 +104,8 @@ class User:
 
     def offsets(self):
         tool = "share-groups" if self.group.startswith("workers") else "consumer-groups"
-        return self.broker.tool(tool, "--describe --group", [self.group])
+        # Under Kafka's name, the tool also succeeds if the group does not exist.
+        return self.broker.tool(f"kafka-{tool} --describe --group", [self.group])
 
     def write(self, *records):
         producer = Producer(self.broker.client_config())

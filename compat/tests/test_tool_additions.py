@@ -24,7 +24,9 @@ def test_removed_controllers_can_be_unregistered(kind, enter):
 
     def tool(*command):
         command = leader.with_bootstrap(*command)
-        result = toolbox.run(command) if kind == "kafka" else run(ottla(), command, check=False)
+        result = (
+            toolbox.run(command) if kind == "kafka" else run(ottla(), f"kafka-{command[0]}", command[1:], check=False)
+        )
         return result.returncode, (result.stdout + result.stderr).splitlines()
 
     def registered():

@@ -92,6 +92,19 @@ pub fn command() -> Command {
         .args(testing::arguments())
 }
 
+/// `ottla cluster` starts some brokers. With a command, which may follow after the connection options, it is Kafka's
+/// tool of that name.
+pub fn is_kafkas_tool(arguments: &[String]) -> bool {
+    let is_of_tool = |first: &String| {
+        ["--bootstrap-", "--command-config"]
+            .iter()
+            .any(|name| first.starts_with(name))
+    };
+    arguments
+        .first()
+        .is_some_and(|first| !first.starts_with('-') || is_of_tool(first))
+}
+
 /// Advice for `ottla cluster kill 1` and the like, which would end in the usage of Kafka's tool.
 pub fn misplaced_command(arguments: &[OsString]) -> Option<String> {
     const TYPED: [&str; 8] = [

@@ -1,7 +1,7 @@
 //! The layout of `ottla --help`, `ottla help COMMAND`, and the answer to a command that does not exist.
 
-use crate::cli::{cluster, completions};
-use ottla_tools::{OWN_TOOLS, TOOLS, Tool, similar, storage};
+use crate::cli::{cluster, completions, run_as_ottla};
+use ottla_tools::{OWN_TOOLS, SHORT_NAMES, TOOLS, similar, storage};
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
@@ -34,7 +34,10 @@ const TYPO: usize = 4;
 /// The names of all commands, sorted.
 pub fn commands() -> Vec<&'static str> {
     let own = [cluster::NAME, completions::NAME, NAME, storage::NAME];
-    let mut commands: Vec<&str> = own.into_iter().chain(TOOLS.iter().map(|tool| tool.name)).collect();
+    let mut commands: Vec<&str> = own
+        .into_iter()
+        .chain(TOOLS.iter().chain(SHORT_NAMES).map(|tool| tool.name))
+        .collect();
     commands.extend(OWN_TOOLS.iter().map(|tool| tool.name));
     commands.sort_unstable();
     commands.dedup();
@@ -48,12 +51,12 @@ pub fn answer(arguments: &[OsString]) -> Option<ExitCode> {
     let words: Vec<String> = words.collect();
     let unknown = match &words[..] {
         [help, name, rest @ ..] if help == NAME => {
-            if ottla_tools::plain(name) == storage::NAME {
-                return Some(storage::run(&[rest, &["--help".to_owned()]].concat()));
-            }
+            let arguments = [rest, &["--help".to_owned()]].concat();
             // `ottla help cluster` is about the local cluster. With a command, it is about Kafka's tool.
-            if let Some(tool) = Tool::find(name).filter(|_| name != cluster::NAME || !rest.is_empty()) {
-                return Some(tool.help(rest));
+            if (name != cluster::NAME || !rest.is_empty())
+                && let Some(code) = run_as_ottla(ottla_tools::plain(name), &arguments)
+            {
+                return Some(code);
             }
             name
         }

@@ -1,7 +1,7 @@
 //! The command line: `ottla [server.properties]` starts a broker, `ottla storage …` prepares its folders,
-//! `ottla cluster` starts several brokers, and `ottla topics …` runs Kafka's tool of that name. If the program is
-//! started under the name of such a tool, for example through a link called `kafka-topics.sh`, it behaves like that
-//! tool.
+//! `ottla cluster` starts several brokers, and `ottla topics …` runs Kafka's tool of that name, with short forms and
+//! plain errors. If the program is started under the name of such a tool, for example through a link called
+//! `kafka-topics.sh`, it behaves exactly like that tool.
 //!
 //! Begin reading at `parse`. It first looks for the commands of container images (`image.rs`), then for Kafka's tools,
 //! then for `help` and unknown commands (`help.rs`), and only then parses the program's own options (`start.rs`,
@@ -20,7 +20,7 @@ use crate::local_cluster::ClusterOptions;
 use crate::run::StartOptions;
 use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use ottla_tools::{OWN_TOOLS, TOOLS, Tool, storage, with_default_server};
+use ottla_tools::{OWN_TOOLS, SHORT_NAMES, TOOLS, Tool, storage};
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
@@ -45,27 +45,23 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Action {
         eprintln!("ottla: {advice}");
         return Action::Done(ExitCode::FAILURE);
     }
-    if let Some((name, rest)) = tool(&arguments) {
-        let rest: Vec<String> = rest.iter().map(|word| word.to_string_lossy().into_owned()).collect();
-        return Action::Done(match Tool::find(name) {
-            Some(tool) if name == tool.name && arguments.get(1).is_some_and(|first| first == name) => {
-                tool.run(with_default_server(tool.usage, rest))
-            }
-            Some(tool) => tool.run(rest),
-            None => storage::run(&rest),
-        });
+    if let Some(code) = run_tool(&arguments) {
+        return Action::Done(code);
     }
     if let Some(tool) = OWN_TOOLS
         .iter()
         .find(|tool| arguments.get(1).is_some_and(|first| first == tool.name))
     {
-        return Action::Done((tool.run)(&arguments[1..]));
+        return Action::Done(tool.start(&arguments[1..]));
     }
     if let Some(code) = help::answer(&arguments) {
         return Action::Done(code);
     }
     // The tools are declared only to notice one that follows an option. Their command lines were handled above.
-    let tools = TOOLS.iter().filter(|tool| tool.name != cluster::NAME);
+    let tools = TOOLS
+        .iter()
+        .chain(SHORT_NAMES)
+        .filter(|tool| tool.name != cluster::NAME);
     let tools = tools.map(|tool| Command::new(tool.name));
     let matches = match start::command()
         .help_template(help::TEMPLATE)
@@ -96,22 +92,32 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Action {
     })
 }
 
-/// Returns the tool that the program was started as, or that its first argument names, with the remaining arguments.
-fn tool(arguments: &[OsString]) -> Option<(&str, &[OsString])> {
-    let known = |name: &str| ottla_tools::plain(name) == storage::NAME || Tool::find(name).is_some();
-    let (program, rest) = arguments.split_first()?;
-    let name = Path::new(program).file_name()?.to_str()?;
-    if known(name) {
-        return Some((name, rest));
+/// Runs the tool that the program was started as, or that its first argument names. Returns `None` if there is none.
+fn run_tool(arguments: &[OsString]) -> Option<ExitCode> {
+    let words = Vec::from_iter(arguments.iter().map(|word| word.to_string_lossy().into_owned()));
+    let (program, rest) = words.split_first()?;
+    let program = Path::new(program).file_name()?.to_str()?;
+    run_like_kafka(program, rest).or_else(|| {
+        let (first, rest) = rest.split_first()?;
+        if first == cluster::NAME && !cluster::is_kafkas_tool(rest) {
+            return None;
+        }
+        run_as_ottla(first, rest).or_else(|| run_like_kafka(first, rest))
+    })
+}
+
+fn run_like_kafka(name: &str, arguments: &[String]) -> Option<ExitCode> {
+    if ottla_tools::plain(name) == storage::NAME {
+        return Some(storage::run(arguments));
     }
-    let (first, rest) = rest.split_first()?;
-    // `ottla cluster` starts some brokers; with a command it is Kafka's tool of that name.
-    let is_tool = *first != cluster::NAME
-        || rest
-            .first()
-            .is_some_and(|next| !next.as_encoded_bytes().starts_with(b"-"));
-    let name = first.to_str().filter(|name| is_tool && known(name))?;
-    Some((name, rest))
+    Some(Tool::find(name)?.run(arguments.to_vec()))
+}
+
+fn run_as_ottla(name: &str, arguments: &[String]) -> Option<ExitCode> {
+    if name == storage::NAME {
+        return Some(storage::run_as_ottla(arguments));
+    }
+    Some(Tool::find_command(name)?.run_as_ottla(arguments))
 }
 
 /// Prints the help or version that was asked for, or else what is wrong with the arguments.

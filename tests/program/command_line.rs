@@ -18,7 +18,7 @@ fn an_unknown_command_is_named_together_with_the_closest_one() {
         ("kafka-topic.sh --list", "Did you mean `ottla topics`?"),
         ("help consumer-group", "Did you mean `ottla consumer-groups`?"),
         (
-            "produce",
+            "producer",
             "Did you mean `ottla console-producer` or `ottla producer-perf-test`",
         ),
         (

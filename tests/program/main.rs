@@ -53,6 +53,7 @@ mod replication;
 mod restore;
 mod rpk;
 mod share_groups;
+mod short_forms;
 mod start_up;
 mod streams_groups;
 mod telemetry;

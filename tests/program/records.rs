@@ -129,7 +129,7 @@ fn commits_its_offsets_after(signal: Signal, exit_code: i32) {
     producer.stdin.take().unwrap().write_all(b"a\nb\n").unwrap();
     assert!(producer.wait().unwrap().success());
     let member = ["--group", "g", "--from-beginning"];
-    let mut consumer = tool("console-consumer", broker.port, &member).spawn().unwrap();
+    let mut consumer = tool("kafka-console-consumer", broker.port, &member).spawn().unwrap();
     let mut lines = BufReader::new(consumer.stdout.take().unwrap()).lines();
     assert_eq!(
         [lines.next(), lines.next()].map(|line| line.unwrap().unwrap()),
@@ -159,7 +159,7 @@ fn a_consumer_with_closed_output_reports_it_once_and_commits_nothing_that_it_has
     producer.stdin.take().unwrap().write_all(lines.as_bytes()).unwrap();
     assert!(producer.wait().unwrap().success());
     let member = ["--group", "g", "--from-beginning"];
-    let mut consumer = tool("console-consumer", broker.port, &member).spawn().unwrap();
+    let mut consumer = tool("kafka-console-consumer", broker.port, &member).spawn().unwrap();
     drop(consumer.stdout.take());
     let ended = consumer.wait_with_output().unwrap();
     let said = String::from_utf8(ended.stderr).unwrap();

@@ -1,4 +1,4 @@
-//! A tool that cannot connect says why, and keeps trying.
+//! A tool that cannot connect says why, and keeps trying for a while.
 
 use crate::support::certificates::Authority;
 use crate::support::terminal::Terminal;
@@ -63,10 +63,11 @@ fn unused() -> (TcpListener, String) {
 fn tools_report_a_refused_connection_and_succeed_when_the_broker_appears() {
     let folder = TestFolder::make();
     let (_reserved, address) = unused();
+    // Under the name `ottla`, they would give up if the broker takes long to start.
     let lines = [
-        LIST,
-        "console-producer --topic t",
-        "console-consumer --topic t --from-beginning --max-messages 1",
+        "kafka-topics --list",
+        "kafka-console-producer --topic t",
+        "kafka-console-consumer --topic t --from-beginning --max-messages 1",
     ];
     let mut tools = lines.map(|line| Trying::start(line, &address));
     let expected = format!("cannot connect to {address}: connection refused");
@@ -86,6 +87,25 @@ fn on_a_terminal_the_producer_reports_a_wrong_address_before_the_first_line() {
     let terminal = Terminal::run(&format!("console-producer --topic t --bootstrap-server {address}"));
     let mut lines = BufReader::new(terminal).lines().map_while(Result::ok);
     assert!(lines.any(|line| line.contains("connection refused")));
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the address 127.0.0.77")]
+fn commands_give_up_early_if_no_broker_is_running() {
+    let (_reserved, address) = unused();
+    let lines = [
+        "topics list",
+        "consumer-groups list",
+        "topics delete t",
+        "produce t",
+        "consume t",
+    ];
+    for (mut tool, line) in lines.map(|line| Trying::start(line, &address)).into_iter().zip(lines) {
+        let errors = std::io::read_to_string(tool.0.stderr.as_mut().unwrap()).unwrap();
+        assert_eq!(tool.0.wait().unwrap().code(), Some(1), "{line}: {errors}");
+        let expected = format!("Cannot connect to {address}: connection refused\nhint: check that a broker is running");
+        assert!(errors.contains(&expected), "{line}: {errors}");
+    }
 }
 
 #[test]
@@ -117,7 +137,7 @@ fn a_tool_reports_that_only_one_side_uses_logins() {
     let file = file.display();
     let server = at(plain.port);
     let ran = tool::run(&format!("{LIST} --command-config {file} --bootstrap-server {server}"));
-    assert!(ran.output.contains("the listener does not use SASL"), "{ran:?}");
+    assert!(ran.errors.contains("the listener does not use SASL"), "{ran:?}");
 }
 
 #[test]
@@ -175,17 +195,20 @@ fn tools_end_if_the_password_is_wrong_or_the_topic_is_forbidden() {
     let folder = TestFolder::make();
     let broker = users::broker(&folder.join("data")).start();
     for (tool, password, expected) in [
-        ("console-producer", "wrong", "Authentication failed"),
+        ("produce t", "wrong", "Authentication failed"),
+        ("consumer-groups list", "wrong", "Authentication failed"),
+        ("topics delete t", "wrong", "\nhint: check the credentials"),
         (
-            "console-consumer --partition 0",
+            "consume t --partition 0",
             "bob-secret",
             "Not authorized to access topics: [t]",
         ),
     ] {
         let server = at(broker.port);
         let file = login_file(&folder, "bob", password);
-        let line = format!("{tool} --topic t --bootstrap-server {server} --command-config {file}");
+        let line = format!("{tool} --bootstrap-server {server} --command-config {file}");
         let ran = tool::finish(tool::command(&line), "record\n");
+        assert_eq!((ran.code, ran.output.as_str()), (Some(1), ""), "{ran:?}");
         assert!(
             ran.errors.contains(expected) && !ran.errors.contains("after 60000 ms"),
             "{ran:?}"
@@ -194,7 +217,7 @@ fn tools_end_if_the_password_is_wrong_or_the_topic_is_forbidden() {
 }
 
 /// Writes the properties for a PLAIN login, and returns the path of the file.
-fn login_file(folder: &TestFolder, user: &str, password: &str) -> String {
+pub fn login_file(folder: &TestFolder, user: &str, password: &str) -> String {
     let file = folder.join("client.properties");
     let module = "org.apache.kafka.common.security.plain.PlainLoginModule";
     let login = format!("{module} required username={user} password={password};");

@@ -40,8 +40,9 @@ fn stop_application(broker: &Broker) {
     repeat(&mut client, &leave, |response| response.error_code == 0);
 }
 
+/// Runs a tool under Kafka's name.
 fn run(broker: &Broker, line: &str) -> Ran {
-    tool::run(&format!("{line} --bootstrap-server 127.0.0.1:{}", broker.port))
+    tool::run(&format!("kafka-{line} --bootstrap-server 127.0.0.1:{}", broker.port))
 }
 
 /// The rows of a table below its titles, with one blank between the columns.

@@ -187,7 +187,7 @@ fn warn_if_min_isr_is_overridden(file: &BrokerConfig, effective: &BrokerConfig) 
     if wanted > stored {
         tracing::warn!(
             "min.insync.replicas={wanted} in this node's configuration has no effect, because the cluster has stored \
-             the value {stored}. To change it, run `ottla configs --alter --broker-defaults --add-config \
+             the value {stored}. To change it, run `ottla configs alter --broker-defaults --add-config \
              min.insync.replicas={wanted}`."
         );
     }

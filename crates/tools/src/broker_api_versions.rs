@@ -7,8 +7,10 @@
 use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::usage::{GENERAL, Usage};
-use crate::{admin, print_line};
+use crate::{admin, failures, print_line, style};
+use ottla_client::client::failure::ClientError;
 use ottla_messages::api_versions_response::ApiVersion;
+use ottla_types::NodeId;
 use std::collections::BTreeMap;
 
 #[rustfmt::skip]
@@ -17,7 +19,7 @@ pub const USAGE: Usage = Usage {
     about: "Show the API versions that each broker supports",
     sections: &[GENERAL],
     examples: &[
-        ("List the APIs of all brokers", "ottla broker-api-versions --bootstrap-server localhost:9092"),
+        ("List the APIs of all brokers", "ottla broker-api-versions"),
         ("Check that authentication works",
          "ottla broker-api-versions --bootstrap-server localhost:9092 --command-config client.properties"),
     ],
@@ -49,13 +51,17 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse(&USAGE, &arguments)?;
     options.help_or_version()?;
     options.require(&["bootstrap-server"])?;
-    let mut client = admin(&options)?;
+    let mut client = admin(&options).await?;
     let cluster = client.topics("metadata", None).await?;
     for broker in &cluster.brokers {
         let rack = broker.rack.as_deref().unwrap_or("null");
         let api_list = match client.served(broker.node_id).await {
             Ok(served) => api_list(&served, Release::Kafka43),
             // The other brokers are still listed.
+            Err(failure) if !style::is_kafka() => {
+                report_silent(broker.node_id, &failure);
+                continue;
+            }
             Err(failure) => format!("ERROR: {failure}"),
         };
         print_line(format_args!(
@@ -64,6 +70,13 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
         ));
     }
     Ok(())
+}
+
+pub fn report_silent(node: NodeId, failure: &ClientError) {
+    failures::report_as_ottla(format_args!(
+        "Cannot get the API versions of node {node}: {}",
+        style::reason(failure)
+    ));
 }
 
 /// Formats one line per API, ordered by key. Includes client APIs that the node does not support.

@@ -3,9 +3,10 @@
 use crate::broker_api_versions::{self, Release};
 use crate::commands::{Arguments, NotRun};
 use crate::exit::ToolExit;
+use crate::usage::Effect::Destructive;
 use crate::usage::Number::Integer;
-use crate::usage::{SHORT_HELP, Section, Usage, command, exactly_one, option, section};
-use crate::{Bootstrap, connect, java_exceptions, print_line};
+use crate::usage::{SHORT_HELP, Section, Subject, Usage, command, exactly_one, option, section, subject};
+use crate::{Bootstrap, admin_at, failures, java_exceptions, print_line, style};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_messages::unregister_broker_request::UnregisterBrokerRequest;
@@ -23,7 +24,7 @@ pub const USAGE: Usage = Usage {
             section("Broker", &[option("-i, --id <ID>", "The node id").number(Integer).required()]),
             CONNECTION,
             OPTIONS,
-        ]),
+        ]).of(NODE).effect(Destructive),
         command("list-endpoints", "List the brokers, or with --bootstrap-controller the controllers", &[
             section("Brokers", &[option("--include-fenced-brokers", "Include fenced brokers")]),
             CONNECTION,
@@ -33,15 +34,14 @@ pub const USAGE: Usage = Usage {
             section("Controller", &[option("-i, --id <ID>", "The node id").number(Integer).required()]),
             CONNECTION,
             OPTIONS,
-        ]).since_kafka_4_4(),
+        ]).since_kafka_4_4().of(NODE).effect(Destructive),
         command("api-versions", "Show the API versions of each broker or controller", &[CONNECTION, OPTIONS])
             .since_kafka_4_4(),
     ],
     examples: &[
-        ("Print the cluster id", "ottla cluster cluster-id --bootstrap-server localhost:9092"),
-        ("List all brokers, including those that are down",
-         "ottla cluster list-endpoints --bootstrap-server localhost:9092 --include-fenced-brokers"),
-        ("Unregister broker 4", "ottla cluster unregister --bootstrap-server localhost:9092 --id 4"),
+        ("Print the cluster id", "ottla cluster cluster-id"),
+        ("List all brokers, including those that are down", "ottla cluster list-endpoints --include-fenced-brokers"),
+        ("Unregister broker 4", "ottla cluster unregister 4"),
     ],
     ..Usage::EMPTY
 };
@@ -58,6 +58,8 @@ const OPTIONS: Section = section("Options", &[
     option("--config <FILE>", "Deprecated name of --command-config"),
     SHORT_HELP,
 ]);
+
+const NODE: Subject = subject("<ID>", "--id");
 
 const OLD_CONFIG: &str =
     "Option --config has been deprecated and will be removed in a future version. Use --command-config instead.";
@@ -78,7 +80,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     };
     let controllers = arguments.text("--bootstrap-controller");
     let bootstrap = Bootstrap::new(arguments.text("--bootstrap-server"), controllers).map_err(ToolExit::failed)?;
-    let mut client = connect(&bootstrap, config)?;
+    let mut client = admin_at(&bootstrap, config).await?;
     let node_id = arguments.number("--id").unwrap_or_default();
     let done = match arguments.command {
         "cluster-id" => id(&mut client).await,
@@ -114,13 +116,13 @@ pub async fn unregister_controller(client: &mut Client, controller_id: i32) -> R
     client.admin_checked(&request).await.map(drop)
 }
 
-/// Prints the outcome of unregistering a node. If the cluster does not support the request, says so and still succeeds.
+/// Prints the outcome of unregistering a node. Kafka's tool succeeds even if the cluster does not support the request.
 fn report(role: &str, node_id: i32, outcome: Result<(), ClientError>) -> Result<(), ClientError> {
     match outcome {
         Ok(()) => print_line(format_args!("{role} {node_id} is no longer registered.")),
         Err(failure) if failure.code == ErrorCode::UnsupportedVersion => {
             let role = role.to_lowercase();
-            print_line(format_args!(
+            failures::report_openly(format_args!(
                 "The target cluster does not support the {role} unregistration API."
             ));
         }
@@ -130,13 +132,17 @@ fn report(role: &str, node_id: i32, outcome: Result<(), ClientError>) -> Result<
 }
 
 /// Prints the APIs of each broker, or of each controller if the client talks to controllers. A node that cannot be
-/// asked gets a line with the error, and the tool still succeeds.
+/// asked does not end the tool.
 async fn api_versions(client: &mut Client) -> Result<(), ClientError> {
     let mut nodes = client.cluster(false).await?.brokers;
     nodes.sort_by_key(|node| node.broker_id);
     for node in nodes {
         let apis = match client.served(node.broker_id).await {
             Ok(served) => broker_api_versions::api_list(&served, Release::Kafka44),
+            Err(failure) if !style::is_kafka() => {
+                broker_api_versions::report_silent(node.broker_id, &failure);
+                continue;
+            }
             Err(failure) => format!("ERROR: {}", java_exceptions::exception(&failure)),
         };
         let rack = node.rack.as_deref().unwrap_or("null");

@@ -11,7 +11,7 @@
 
 use crate::exit::ToolExit;
 use crate::usage::{Choice, Help, Number, OptionDeclaration, Origin, Usage, Value};
-use crate::{justified, similar};
+use crate::{justified, similar, style};
 
 /// A parsed command line.
 pub struct Arguments {
@@ -230,11 +230,14 @@ fn check_number(value: &str, number: Number) -> Result<(), String> {
     } else {
         format!("For input string: \"{value}\"")
     };
-    Err(format!("could not convert '{value}' to {number:?} ({why})"))
+    Err(style::wording(
+        format_args!("could not convert '{value}' to {number:?} ({why})"),
+        format_args!("'{value}' is not a valid number"),
+    ))
 }
 
 /// Whether a word is an option. Negative numbers are not.
-fn is_option(word: &str) -> bool {
+pub fn is_option(word: &str) -> bool {
     let number = |rest: &str| rest.starts_with(|first: char| first.is_ascii_digit()) && rest.parse::<f64>().is_ok();
     word.strip_prefix('-')
         .is_some_and(|rest| !rest.is_empty() && !number(rest))
@@ -325,7 +328,7 @@ impl Parser {
 }
 
 /// Returns the names that a word may stand for, sorted: the same name, or else all that begin with the word.
-fn complete(word: &str, names: impl Iterator<Item = (&'static str, Origin)>) -> Vec<&'static str> {
+pub fn complete(word: &str, names: impl Iterator<Item = (&'static str, Origin)>) -> Vec<&'static str> {
     let mut candidates: Vec<_> = names.filter(|(name, _)| name.starts_with(word)).collect();
     if let Some((exact, _)) = candidates.iter().find(|(name, _)| *name == word) {
         return vec![exact];
@@ -339,9 +342,9 @@ fn complete(word: &str, names: impl Iterator<Item = (&'static str, Origin)>) -> 
     names
 }
 
-/// Formats the names of an option as error messages do: `--id/-i`.
+/// Formats the names of an option as Kafka's error messages do: `--id/-i`.
 fn shown(option: &OptionDeclaration) -> String {
-    Vec::from_iter(option.names()).join("/")
+    style::wording(Vec::from_iter(option.names()).join("/"), option.name())
 }
 
 impl NotRun {
@@ -357,6 +360,9 @@ impl NotRun {
 impl UsageError {
     /// Formats the error as Kafka's tools do: the synopsis, the mistake, then similar names.
     pub fn text(&self) -> String {
+        if !style::is_kafka() {
+            return style::with_help_hint(&self.message);
+        }
         let message = justified::paragraph(&format!("{}: error: {}\n", self.program, self.message));
         let message = message.trim_end();
         let similar: String = self.similar.iter().map(|name| format!("\n\t{name}")).collect();

@@ -3,11 +3,11 @@
 //! The records are printed as by the console consumer. They are acknowledged only after the output was flushed.
 
 use crate::console_consumer::arguments::{CONSUMER, FORMATTERS, PRINTING, formatter, group, renamed_options};
-use crate::console_consumer::{Printer, Source, processed};
+use crate::console_consumer::{Printer, Source, cannot_run};
 use crate::exit::ToolExit;
 use crate::options::Options;
-use crate::usage::{Usage, at_most_one, option, section};
-use crate::{log_error, print_error, properties};
+use crate::properties;
+use crate::usage::{TOPIC, Usage, at_most_one, option, section};
 use ottla_client::client::consumer::chunk::FetchedRecord;
 use ottla_client::client::consumer::settings::ConsumerSettings;
 use ottla_client::client::consumer::share::{Outcome, ShareConsumer};
@@ -19,6 +19,7 @@ use ottla_system::Instant;
 pub const USAGE: Usage = Usage {
     name: "ottla console-share-consumer",
     about: "Consume records in a share group and print them",
+    subject: Some(TOPIC),
     sections: &[
         section("Reading", &[
             option("--topic <NAME>", "The topic to read").required(),
@@ -39,11 +40,10 @@ pub const USAGE: Usage = Usage {
     ],
     notes: FORMATTERS,
     examples: &[
-        ("Take records from a queue",
-         "ottla console-share-consumer --bootstrap-server localhost:9092 --topic jobs --group workers"),
+        ("Take records from a queue", "ottla console-share-consumer jobs --group workers"),
         ("Look at one record and its delivery count, and release it",
-         "ottla console-share-consumer --bootstrap-server localhost:9092 --topic jobs --group workers --max-messages \
-          1 --release --formatter-property print.delivery=true"),
+         "ottla console-share-consumer jobs --group workers --max-messages 1 --release --formatter-property \
+          print.delivery=true"),
     ],
     ..Usage::EMPTY
 };
@@ -69,10 +69,7 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
     let formatter = formatter(&options, None)?;
     let mut printing = Printer::new(&options, &formatter, LOGGER)?;
     printing.on_error = options.has("reject-message-on-error").then_some("rejecting");
-    let unknown = |reason: String| {
-        log_error(LOGGER, format_args!("Unknown error when running consumer: {reason}"));
-        ToolExit::with(1)
-    };
+    let unknown = |reason: String| cannot_run(LOGGER, &reason);
     let servers = options.text("bootstrap-server")?.unwrap_or_default();
     let settings = ConsumerSettings::for_share_group(servers, &given).map_err(|error| unknown(error.to_string()))?;
     let consumer = ShareConsumer::new(settings, topic).map_err(|failure| unknown(failure.to_string()))?;
@@ -82,7 +79,6 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
         source.consumer.forget_outcomes();
     }
     source.consumer.close().await;
-    print_error(processed(printing.count));
     printing.finish(signal)
 }
 

@@ -7,8 +7,8 @@ use crate::exit::ToolExit;
 use crate::numbers::{fixed, megabytes};
 use crate::options::Options;
 use crate::usage::Number::Long;
-use crate::usage::{GENERAL, Usage, exactly_one, option, section};
-use crate::{date, print_line, properties};
+use crate::usage::{GENERAL, TOPIC, Usage, exactly_one, option, section};
+use crate::{date, failures, print_line, properties, style};
 use ottla_client::client::consumer::chunk::FetchedRecord;
 use ottla_client::client::consumer::settings::ConsumerSettings;
 use ottla_client::client::consumer::{AssignmentChange, Consumer};
@@ -24,6 +24,7 @@ use std::time::Duration;
 pub const USAGE: Usage = Usage {
     name: "ottla consumer-perf-test",
     about: "Measure consumer throughput",
+    subject: Some(TOPIC.or("--include")),
     sections: &[
         exactly_one("Topics", &[
             option("--topic <NAME>", "The topic to read"),
@@ -52,11 +53,9 @@ pub const USAGE: Usage = Usage {
         GENERAL,
     ],
     examples: &[
-        ("Read a million records",
-         "ottla consumer-perf-test --bootstrap-server localhost:9092 --topic test --num-records 1000000"),
+        ("Read a million records", "ottla consumer-perf-test test --num-records 1000000"),
         ("Watch the throughput second by second",
-         "ottla consumer-perf-test --bootstrap-server localhost:9092 --topic test --num-records 1000000 \
-          --show-detailed-stats --reporting-interval 1000"),
+         "ottla consumer-perf-test test --num-records 1000000 --show-detailed-stats --reporting-interval 1000"),
     ],
     ..Usage::EMPTY
 };
@@ -217,8 +216,10 @@ impl<'o> Test<'o> {
             }
         }
         if self.read.records < wanted {
-            print_line(format_args!(
-                "WARNING: Exiting before consuming the expected number of records: timeout ({timeout} ms) exceeded. You can use the --timeout option to increase the timeout."
+            let warning = style::decoration("WARNING: ");
+            failures::report_openly(format_args!(
+                "{warning}Exiting before consuming the expected number of records: timeout ({timeout} ms) exceeded. \
+                 You can use the --timeout option to increase the timeout."
             ));
         }
         Ok(())

@@ -5,8 +5,9 @@
 
 use crate::exit::ToolExit;
 use crate::options::Options;
+use crate::usage::Effect::Destructive;
 use crate::usage::Number::Long;
-use crate::usage::{BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Usage, VERSION, exactly_one, option, section};
+use crate::usage::{BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Usage, VERSION, actions, option, section};
 use crate::{admin, date, java_exceptions, print_line, print_without_newline};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -25,10 +26,10 @@ pub const USAGE: Usage = Usage {
     name: "ottla delegation-tokens",
     about: "Create, renew, expire and describe delegation tokens",
     sections: &[
-        exactly_one("Actions", &[
+        actions(&[
             option("--create", "Create a token; needs --max-life-time-period"),
             option("--renew", "Extend a token; needs --hmac and --renew-time-period"),
-            option("--expire", "Expire a token early; needs --hmac and --expiry-time-period"),
+            option("--expire", "Expire a token early; needs --hmac and --expiry-time-period").effect(Destructive),
             option("--describe", "Print the tokens of --owner-principal"),
         ]),
         section("Token", &[
@@ -46,14 +47,14 @@ pub const USAGE: Usage = Usage {
     ],
     examples: &[
         ("Create a token for the user in alice.properties",
-         "ottla delegation-tokens --bootstrap-server localhost:9092 --command-config alice.properties --create \
-          --max-life-time-period -1"),
+         "ottla delegation-tokens create --max-life-time-period -1 --bootstrap-server localhost:9092 --command-config \
+          alice.properties"),
         ("List that user's tokens",
-         "ottla delegation-tokens --bootstrap-server localhost:9092 --command-config alice.properties --describe \
-          --owner-principal User:alice"),
+         "ottla delegation-tokens describe --owner-principal User:alice --bootstrap-server localhost:9092 \
+          --command-config alice.properties"),
         ("Expire a token",
-         "ottla delegation-tokens --bootstrap-server localhost:9092 --command-config alice.properties --expire \
-          --hmac \"$HMAC\" --expiry-time-period -1"),
+         "ottla delegation-tokens expire --hmac \"$HMAC\" --expiry-time-period -1 --bootstrap-server localhost:9092 \
+          --command-config alice.properties"),
     ],
     ..Usage::EMPTY
 };
@@ -64,7 +65,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse(&USAGE, &arguments)?;
     options.help_or_version()?;
     check(&options)?;
-    let mut client = admin(&options)?;
+    let mut client = admin(&options).await?;
     if options.has("create") {
         create(&mut client, &options).await
     } else if options.has("renew") {

@@ -5,8 +5,9 @@
 
 use crate::exit::ToolExit;
 use crate::options::Options;
-use crate::usage::{GENERAL, Usage, option, section};
-use crate::{admin, java_exceptions, java_order, print_line, text_of};
+use crate::usage::Effect::Destructive;
+use crate::usage::{GENERAL, Usage, option, section, subject};
+use crate::{admin, failures, java_exceptions, java_order, print_line, style, text_of};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{TopicPartition, leader_of};
 use ottla_client::client::responses::ByPartition;
@@ -25,6 +26,8 @@ use tokio::time::sleep;
 pub const USAGE: Usage = Usage {
     name: "ottla delete-records",
     about: "Delete the records of partitions up to given offsets",
+    subject: Some(subject("<FILE>", "--offset-json-file")),
+    effect: Destructive,
     sections: &[
         section("Options", &[
             option("--offset-json-file <FILE>", "The partitions, each with the first offset to keep").required(),
@@ -35,11 +38,9 @@ pub const USAGE: Usage = Usage {
 The file looks like this. The offset -1 deletes all records up to the high watermark.
   {\"partitions\": [{\"topic\": \"orders\", \"partition\": 0, \"offset\": 42}]}",
     examples: &[
-        ("Delete records up to the offsets in a file",
-         "ottla delete-records --bootstrap-server localhost:9092 --offset-json-file offsets.json"),
+        ("Delete records up to the offsets in a file", "ottla delete-records offsets.json"),
         ("The same, with authentication",
-         "ottla delete-records --bootstrap-server localhost:9092 --offset-json-file offsets.json --command-config \
-          client.properties"),
+         "ottla delete-records offsets.json --bootstrap-server localhost:9092 --command-config client.properties"),
     ],
     ..Usage::EMPTY
 };
@@ -53,7 +54,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse(&USAGE, &arguments)?;
     options.help_or_version()?;
     options.require(&["bootstrap-server", "offset-json-file"])?;
-    let mut client = admin(&options)?;
+    let mut client = admin(&options).await?;
     let text = text_of(options.text("offset-json-file")?.unwrap_or_default())?;
     let wanted = read(&text).map_err(ToolExit::failed)?;
     print_line("Executing records delete operation");
@@ -63,19 +64,19 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let failed = outcomes.iter().filter(|(_, outcome)| outcome.is_err());
     let failed = Vec::from_iter(failed.map(|(partition, _)| partition.to_string()));
     for (partition, outcome) in outcomes {
-        print_line(match outcome {
-            Ok(start) => format!("partition: {partition}\tlow_watermark: {start}"),
-            Err(failure) => format!(
-                "partition: {partition}\terror: {}",
-                java_exceptions::exception(&failure)
-            ),
-        });
+        match outcome.map_err(|failure| java_exceptions::exception(&failure)) {
+            Ok(start) => print_line(format_args!("partition: {partition}\tlow_watermark: {start}")),
+            Err(reason) => failures::report_openly(style::wording(
+                format_args!("partition: {partition}\terror: {reason}"),
+                format_args!("Cannot delete the records of {partition}: {reason}"),
+            )),
+        }
     }
     if failed.is_empty() {
         return Ok(());
     }
     let failed = failed.join(", ");
-    Err(ToolExit::failed(format!(
+    Err(ToolExit::summary(format!(
         "Failed to delete records for partitions [{failed}]"
     )))
 }

@@ -7,8 +7,8 @@ use crate::exit::ToolExit;
 use crate::numbers::fixed;
 use crate::options::Options;
 use crate::usage::Number::Integer;
-use crate::usage::{BOOTSTRAP_SERVER, HELP, Usage, VERSION, option, section};
-use crate::{print_line, properties};
+use crate::usage::{BOOTSTRAP_SERVER, HELP, TOPIC, Usage, VERSION, option, section};
+use crate::{print_line, properties, style};
 use ottla_client::client::consumer::chunk::FetchedRecord;
 use ottla_client::client::consumer::settings::ConsumerSettings;
 use ottla_client::client::consumer::{Consumer, Start};
@@ -30,6 +30,7 @@ use std::time::Duration;
 pub const USAGE: Usage = Usage {
     name: "ottla e2e-latency",
     about: "Measure end-to-end latency from producer to consumer, with one record at a time",
+    subject: Some(TOPIC),
     sections: &[
         section("Options", &[
             option("--topic <NAME>", "A topic that nothing else writes to; created if it is missing").required(),
@@ -51,11 +52,10 @@ pub const USAGE: Usage = Usage {
     ],
     examples: &[
         ("Measure with small records",
-         "ottla e2e-latency --bootstrap-server localhost:9092 --topic test --num-records 10000 --producer-acks all \
-          --record-size 100"),
+         "ottla e2e-latency test --num-records 10000 --producer-acks all --record-size 100"),
         ("Measure with large records and headers",
-         "ottla e2e-latency --bootstrap-server localhost:9092 --topic test --num-records 1000 --producer-acks 1 \
-          --record-size 100000 --num-headers 4 --record-header-size 32"),
+         "ottla e2e-latency test --num-records 1000 --producer-acks 1 --record-size 100000 --num-headers 4 \
+          --record-header-size 32"),
     ],
     ..Usage::EMPTY
 };
@@ -159,7 +159,7 @@ fn named(words: Vec<String>) -> Result<Vec<String>, ToolExit> {
         .any(|word| POSITIONS.iter().take(5).any(|name| name == word));
     // Kafka's tool takes these for positional arguments, so its help is hard to get.
     let is_question = words.iter().any(|word| word == "--help" || word == "--version");
-    if words.is_empty() || is_named || is_question {
+    if words.is_empty() || is_named || is_question || !style::is_kafka() {
         return Ok(words);
     }
     let count = words.len();
@@ -227,7 +227,10 @@ async fn partitions(mut client: Client, topic: &str) -> Result<i32, ClientError>
     ));
     let request = requests::create_topic(requests::new_topic(topic, 1, 1, Properties::new()), 60_000);
     let created = ClientError::check_all(&client.admin(&request).await?);
-    created.inspect_err(|_| print_line(format_args!("Creation of topic {topic} failed")))?;
+    if created.is_err() && style::is_kafka() {
+        print_line(format_args!("Creation of topic {topic} failed"));
+    }
+    created?;
     Ok(1)
 }
 

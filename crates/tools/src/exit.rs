@@ -1,5 +1,6 @@
 //! How a tool ends early: its last message and its exit code.
 
+use crate::{failures, style};
 use ottla_client::client::failure::ClientError;
 use ottla_config::keys;
 use std::process::ExitCode;
@@ -9,6 +10,8 @@ const VERSION: &str = "4.3.1";
 
 /// Last message and exit code of a tool. Tools return it as their error, also for the help and the version, so that `?`
 /// ends them from anywhere. Nothing is printed until `report` is called.
+///
+/// In Ottla's style, every error goes to standard error with an exit code other than 0, whatever Kafka's tool does.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ToolExit {
     code: u8,
@@ -28,13 +31,35 @@ impl ToolExit {
         }
     }
 
-    /// Prints an error to standard output, as some of Kafka's tools do. The exit code is 1.
-    pub fn failed_openly(output: impl Into<String>) -> ToolExit {
-        ToolExit {
-            code: 1,
-            output: Some(output.into()),
-            error: None,
+    /// An error that Kafka's tool prints to standard output. The exit code is 1.
+    pub fn failed_openly(error: impl Into<String>) -> ToolExit {
+        if style::is_kafka() {
+            ToolExit::told(error).with_code(1)
+        } else {
+            ToolExit::failed(error.into())
         }
+    }
+
+    /// An error that Kafka's tool prints to standard output, and after which it exits with 0.
+    pub fn failed_with_success(error: impl Into<String>) -> ToolExit {
+        if style::is_kafka() {
+            ToolExit::told(error)
+        } else {
+            ToolExit::failed(error.into())
+        }
+    }
+
+    /// The line with which Kafka's tool sums up the failures that it has reported. The exit code is 1.
+    pub fn summary(error: impl ToString) -> ToolExit {
+        if style::is_kafka() {
+            ToolExit::failed(error)
+        } else {
+            ToolExit::with(1)
+        }
+    }
+
+    pub fn with_code(self, code: u8) -> ToolExit {
+        ToolExit { code, ..self }
     }
 
     /// Prints nothing more and exits with this code.
@@ -46,7 +71,7 @@ impl ToolExit {
         }
     }
 
-    /// Prints a text to standard output. The exit code is 0, which some of Kafka's tools return even after an error.
+    /// Prints a text to standard output. The exit code is 0.
     pub fn told(output: impl Into<String>) -> ToolExit {
         ToolExit {
             code: 0,
@@ -76,10 +101,10 @@ impl ToolExit {
             crate::print_line(output);
         }
         if let Some(error) = self.error {
-            crate::print_error(error);
+            failures::report(error);
         }
         if let Some(meant) = meant {
-            crate::print_error(format!("ottla: did you mean {meant}?"));
+            crate::print_error(format!("{}: did you mean {meant}?", style::wording("ottla", "hint")));
         }
         ExitCode::from(self.code)
     }
@@ -98,6 +123,6 @@ pub fn by_signal(number: u8) -> u8 {
 
 impl From<ClientError> for ToolExit {
     fn from(failure: ClientError) -> ToolExit {
-        ToolExit::failed(failure.to_string())
+        ToolExit::failed(style::reason(&failure))
     }
 }

@@ -5,12 +5,13 @@
 
 use crate::commands::{Arguments, NotRun};
 use crate::exit::ToolExit;
+use crate::usage::Effect::{Destructive, Offline};
 use crate::usage::Number::Integer;
 use crate::usage::{
     BOOTSTRAP_CONTROLLER, BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionDeclaration, SHORT_HELP, Section, Usage, at_most_one,
-    command, option, section,
+    command, option, section, subject,
 };
-use crate::{Bootstrap, connect, feature_levels, java_exceptions, print_line};
+use crate::{Bootstrap, admin_at, failures, feature_levels, java_exceptions, print_line, style};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_client::peers::connection::versions_request;
@@ -33,25 +34,26 @@ pub const USAGE: Usage = Usage {
             option("--node-id <ID>", "The node to ask [default: any]").number(Integer),
             SHORT_HELP,
         ])]),
-        command("upgrade", "Raise the levels of features", &[LEVELS, section("Options", &[DRY_RUN, SHORT_HELP])]),
-        command("downgrade", "Lower the levels of features", &[LEVELS, DOWNGRADE]),
+        command("upgrade", "Raise the levels of features", &[LEVELS, section("Options", &[DRY_RUN, SHORT_HELP])])
+            .effect(Destructive),
+        command("downgrade", "Lower the levels of features", &[LEVELS, DOWNGRADE]).effect(Destructive),
         command("disable", "Set features to level 0", &[
             section("Features", &[option("--feature <NAME>", "A feature; can be repeated")]),
             DOWNGRADE,
-        ]),
+        ]).of(subject("<FEATURE>...", "--feature")).effect(Destructive),
         command("version-mapping", "Print the feature levels of a release. Needs no cluster", &[section("Options", &[
             option("--release-version <RELEASE>", "A release like 4.2 or 4.2-IV1 [default: 4.3-IV0]"),
             SHORT_HELP,
-        ])]),
+        ])]).effect(Offline),
         command("feature-dependencies", "Print what a feature level needs. Needs no cluster", &[section("Options", &[
             option("--feature <NAME=LEVEL>", "A feature and its level; can be repeated").required(),
             SHORT_HELP,
-        ])]),
+        ])]).effect(Offline),
     ],
     examples: &[
-        ("Show the current levels", "ottla features --bootstrap-server localhost:9092 describe"),
+        ("Show the current levels", "ottla features describe"),
         ("Check whether the cluster can use all features of a release",
-         "ottla features --bootstrap-server localhost:9092 upgrade --release-version 4.3 --dry-run"),
+         "ottla features upgrade --release-version 4.3 --dry-run"),
         ("See which levels a release stands for", "ottla features version-mapping --release-version 4.3"),
     ],
     ..Usage::EMPTY
@@ -79,7 +81,12 @@ const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
-    let mistake = |message: &str| ToolExit::failed(format!("Command line error: {message}. Type --help for help."));
+    let mistake = |message: &str| {
+        ToolExit::failed(style::wording(
+            format_args!("Command line error: {message}. Type --help for help."),
+            style::with_help_hint(message),
+        ))
+    };
     let arguments = Arguments::parse(&USAGE, &arguments).map_err(|wrong| match wrong {
         NotRun::Mistake(wrong) => mistake(&wrong.message),
         wrong => wrong.into(),
@@ -96,7 +103,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
         arguments.text("--bootstrap-server"),
         arguments.text("--bootstrap-controller"),
     );
-    let mut client = connect(&bootstrap.map_err(mistake)?, arguments.text("--command-config"))?;
+    let mut client = admin_at(&bootstrap.map_err(mistake)?, arguments.text("--command-config")).await?;
     let done = match arguments.command {
         "describe" => describe(&mut client, arguments.number("--node-id")).await,
         "disable" => disable(&mut client, &arguments).await,
@@ -243,7 +250,7 @@ async fn update(client: &mut Client, arguments: &Arguments, levels: &Levels, kin
             ClientError::check(own.error_code, own.error_message.as_deref())
         })
     };
-    let mut failures = 0;
+    let mut failed = 0;
     for (name, level) in levels {
         let to = if action == "disable" {
             String::new()
@@ -256,14 +263,14 @@ async fn update(client: &mut Client, arguments: &Arguments, levels: &Levels, kin
                 print_line(format_args!("{name} {verb} {action}d{to}."));
             }
             Err(failure) => {
-                failures += 1;
+                failed += 1;
                 let verb = if dry { "Can not" } else { "Could not" };
-                print_line(format_args!("{verb} {action} {name}{to}. {failure}"));
+                failures::report_openly(format_args!("{verb} {action} {name}{to}. {}", style::reason(&failure)));
             }
         }
     }
-    match failures {
-        0 => Ok(()),
-        _ => Err(format!("{failures} out of {} operation(s) failed.", levels.len())),
+    if failed > 0 && style::is_kafka() {
+        return Err(format!("{failed} out of {} operation(s) failed.", levels.len()));
     }
+    Ok(())
 }

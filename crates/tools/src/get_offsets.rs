@@ -4,11 +4,12 @@
 //! result is a line `topic:partition:offset`.
 
 use crate::exit::ToolExit;
+use crate::java_exceptions::not_a_number;
 use crate::options::Options;
 use crate::output::Output;
 use crate::topics::{all_topics, pattern};
-use crate::usage::{GENERAL, Usage, option, section};
-use crate::{admin, java_exceptions, output, print_error, print_line};
+use crate::usage::{GENERAL, Usage, option, section, subject};
+use crate::{admin, failures, java_exceptions, output, print_line, style};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_text::json::Json;
@@ -20,6 +21,7 @@ use std::collections::BTreeMap;
 pub const USAGE: Usage = Usage {
     name: "ottla get-offsets",
     about: "Show partition offsets: earliest, latest or by timestamp",
+    subject: Some(subject("[TOPIC]", "--topic")),
     sections: &[
         section("Options", &[
             option("--time <TIME>",
@@ -36,10 +38,9 @@ pub const USAGE: Usage = Usage {
         GENERAL,
     ],
     examples: &[
-        ("Print where each partition of a topic ends",
-         "ottla get-offsets --bootstrap-server localhost:9092 --topic orders"),
+        ("Print where each partition of a topic ends", "ottla get-offsets orders"),
         ("Print where its first two partitions begin",
-         "ottla get-offsets --bootstrap-server localhost:9092 --topic-partitions orders:0-2 --time earliest"),
+         "ottla get-offsets --topic-partitions orders:0-2 --time earliest"),
     ],
     ..Usage::EMPTY
 };
@@ -58,7 +59,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let done = show(&arguments).await;
     done.map_err(|wrong| match wrong {
         GetOffsetsError::Ended(ended) => ended,
-        GetOffsetsError::Plain(reason) => ToolExit::failed(format!("Error occurred: {reason}")),
+        GetOffsetsError::Plain(reason) => ToolExit::failed(style::decoration("Error occurred: ").to_owned() + &reason),
     })
 }
 
@@ -85,7 +86,7 @@ async fn show(arguments: &[String]) -> Result<(), GetOffsetsError> {
     }
     let time = time(options.text("time").map_err(plain_error)?.unwrap_or("latest"))?;
     let rules = rules(&options)?;
-    let mut client = admin(&options).map_err(plain_error)?;
+    let mut client = admin(&options).await.map_err(plain_error)?;
     let exception_of = |failure| GetOffsetsError::Plain(java_exceptions::exception(&failure));
     let topics = all_topics(&mut client).await.map_err(exception_of)?.topics;
     let shown = |topic: &str| !(options.has("exclude-internal-topics") && is_internal(topic));
@@ -119,7 +120,7 @@ fn print(offsets: BTreeMap<TopicPartition, Result<i64, ClientError>>, format: Ou
             // The partition has no such offset, for example no record since that time. Nothing is printed for it.
             Ok(-1) => {}
             Ok(offset) => found.push((partition, offset)),
-            Err(failure) => print_error(format_args!(
+            Err(failure) => failures::report(format_args!(
                 "Skip getting offsets for topic-partition {partition} due to error: {}",
                 java_exceptions::exception(&failure)
             )),
@@ -223,16 +224,17 @@ fn rules(options: &Options) -> Result<Vec<PartitionFilter>, GetOffsetsError> {
 /// is a regular expression, and a range does not include its end: `topic:1-3` means partitions 1 and 2.
 fn rule(text: &str) -> Result<PartitionFilter, GetOffsetsError> {
     let invalid = || {
-        GetOffsetsError::Plain(format!(
-            "org.apache.kafka.tools.TerseException: Invalid rule specification: {text}"
+        GetOffsetsError::Plain(java_exceptions::thrown(
+            "org.apache.kafka.tools.TerseException",
+            format_args!("Invalid rule specification: {text}"),
         ))
     };
     let (topic, partitions) = text.split_once(':').unwrap_or((text, ""));
     let number = |text: &str, default: i32| match text {
         "" => Ok(default),
-        text if text.chars().all(|letter| letter.is_ascii_digit()) => text
-            .parse()
-            .map_err(|_| GetOffsetsError::Plain(format!("For input string: \"{text}\""))),
+        text if text.chars().all(|letter| letter.is_ascii_digit()) => {
+            text.parse().map_err(|_| GetOffsetsError::Plain(not_a_number(text)))
+        }
         _ => Err(invalid()),
     };
     let partitions = match partitions.split_once('-') {

@@ -4,13 +4,16 @@
 use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::table::widest;
-use crate::usage::{BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, OptionDeclaration, Section, VERSION, option, section};
-use crate::{admin, java_exceptions, java_order, missing_config, print_error, print_line};
+use crate::usage::{
+    BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, OptionDeclaration, Section, Subject, VERSION, option, section, subject,
+};
+use crate::{admin, failures, java_exceptions, java_order, missing_config, print_error, print_line, style};
 use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::ClientError;
 use ottla_messages::list_groups_response::ListedGroup;
 use ottla_types::NodeId;
+use std::fmt::Display;
 use std::time::Duration;
 
 // These options are also those of `kafka-consumer-groups`.
@@ -31,6 +34,9 @@ pub const GENERAL: Section = section("General options", &[
     VERSION,
 ]);
 
+pub const GROUP: Subject = subject("<GROUP>", "--group");
+pub const GROUPS: Subject = subject("<GROUP>...", "--group").or("--all-groups");
+
 pub const ACTIONS: [&str; 5] = ["list", "describe", "reset-offsets", "delete", "delete-offsets"];
 
 /// A tool for groups of one type.
@@ -44,8 +50,8 @@ pub struct GroupTool {
 }
 
 impl GroupTool {
-    pub fn connect(&self, options: &Options) -> Result<Client, ToolExit> {
-        let mut client = connect(options, self.failed)?;
+    pub async fn connect(&self, options: &Options) -> Result<Client, ToolExit> {
+        let mut client = connect(options, self.failed).await?;
         let timeout = options.parsed("timeout");
         let timeout = timeout.map_err(|ended| options.usage(ended.into_text()))?;
         client.set_timeout(Duration::from_millis(timeout.unwrap_or(30_000)));
@@ -124,11 +130,14 @@ impl GroupTool {
 }
 
 /// `failed` ends the tool with a reason.
-pub fn connect(options: &Options, failed: fn(String) -> ToolExit) -> Result<Client, ToolExit> {
+pub async fn connect(options: &Options, failed: fn(String) -> ToolExit) -> Result<Client, ToolExit> {
     if let Some(file) = missing_config(options)? {
         return Err(failed(format!("java.nio.file.NoSuchFileException: {file}")));
     }
-    admin(options).map_err(|ended| {
+    admin(options).await.map_err(|ended| {
+        if !style::is_kafka() {
+            return ended;
+        }
         let text = ended.into_text();
         let (text, reason) = text.split_once('\n').unwrap_or((&text, ""));
         print_error(reason);
@@ -150,6 +159,28 @@ pub fn quoted<'a>(ids: impl Iterator<Item = &'a String>) -> String {
     ids.map(|id| format!("'{id}'")).collect::<Vec<_>>().join(", ")
 }
 
+/// Reports the groups that could not be deleted, each with its reason. `kind` is a word like `consumer`.
+pub fn report_undeleted(kind: &str, groups: &[(String, String)]) {
+    if style::is_kafka() {
+        print_line(format_args!("\nError: Deletion of some {kind} groups failed:"));
+    }
+    let bullet = style::decoration("* ");
+    for (id, reason) in groups {
+        let due_to = style::decoration(" due to");
+        failures::report_openly(format_args!(
+            "{bullet}Group '{id}' could not be deleted{due_to}: {reason}"
+        ));
+    }
+}
+
+/// Words the error that ends a tool. `kind` is a word like `consumer`.
+pub fn command_failed(kind: &str, reason: impl Display) -> String {
+    style::wording(
+        format_args!("\nError: Executing {kind} group command failed due to {reason}"),
+        &reason,
+    )
+}
+
 /// How many of these options are given.
 pub fn count(options: &Options, names: &[&str]) -> usize {
     names.iter().filter(|name| options.has(name)).count()
@@ -167,10 +198,7 @@ pub fn check_available(options: &Options) -> Result<(), ToolExit> {
     if lost.is_empty() {
         return Ok(());
     }
-    let lost = lost.join(", ");
-    Err(ToolExit::failed(format!(
-        "Option(s) [{lost}] are unavailable given other options on the command line"
-    )))
+    Err(options.unavailable(&lost))
 }
 
 /// If this action is given, it needs groups.
@@ -190,6 +218,14 @@ pub fn check_describe(options: &Options) -> Result<(), ToolExit> {
     refuse_if(options, reports > 1, message)?;
     let message = "Option [describe] does not take a value for [state]";
     refuse_if(options, options.text("state")?.is_some(), message)
+}
+
+/// Kafka's tools ignore `--dry-run` when they delete, which a user does not expect.
+pub fn check_dry_run(options: &Options) -> Result<(), ToolExit> {
+    if style::is_kafka() {
+        return Ok(());
+    }
+    options.exclude("dry-run", &["delete", "delete-offsets"])
 }
 
 /// A reset needs either `--dry-run` or `--execute`.

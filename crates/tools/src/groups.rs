@@ -5,8 +5,8 @@
 
 use crate::exit::ToolExit;
 use crate::options::Options;
-use crate::usage::{GENERAL, Usage, option, section};
-use crate::{admin, java_order, missing_config, print_line};
+use crate::usage::{GENERAL, Usage, actions, option, section};
+use crate::{admin, java_order, missing_config, print_line, style};
 use ottla_messages::list_groups_response::ListedGroup;
 
 #[rustfmt::skip]
@@ -14,8 +14,8 @@ pub const USAGE: Usage = Usage {
     name: "ottla groups",
     about: "List groups of all types",
     sections: &[
+        actions(&[option("--list", "Print the id, type and protocol of each group").required()]),
         section("Options", &[
-            option("--list", "Print the id, type and protocol of each group").required(),
             option("--consumer", "Only consumer groups of both protocols, and groups that just store offsets"),
             option("--share", "Only share groups"),
             option("--streams", "Only streams groups"),
@@ -25,9 +25,9 @@ pub const USAGE: Usage = Usage {
         GENERAL,
     ],
     examples: &[
-        ("List all groups", "ottla groups --bootstrap-server localhost:9092 --list"),
+        ("List all groups", "ottla groups list"),
         ("Find consumers that still use the classic protocol",
-         "ottla groups --bootstrap-server localhost:9092 --list --group-type classic --protocol consumer"),
+         "ottla groups list --group-type classic --protocol consumer"),
     ],
     ..Usage::EMPTY
 };
@@ -48,15 +48,17 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     options.exclude("consumer", &["group-type", "protocol", "share", "streams"])?;
     options.exclude("share", &["consumer", "group-type", "protocol", "streams"])?;
     options.exclude("streams", &["consumer", "group-type", "protocol", "share"])?;
-    let failed = |reason: String| ToolExit::failed_openly(format!("Error while executing groups command : {reason}"));
+    let failed = |reason: String| {
+        ToolExit::failed_openly(style::decoration("Error while executing groups command : ").to_owned() + &reason)
+    };
     if let Some(file) = missing_config(&options)? {
         return Err(ToolExit::failed(file));
     }
-    let mut client = admin(&options).map_err(|ended| failed(ended.into_text()))?;
+    let mut client = admin(&options).await.map_err(|ended| failed(ended.into_text()))?;
     let groups = client
         .groups(&[], &[])
         .await
-        .map_err(|failure| failed(failure.to_string()))?;
+        .map_err(|failure| failed(style::reason(&failure)))?;
     let mut groups: Vec<ListedGroup> = groups.into_values().filter(|group| wanted.includes(group)).collect();
     java_order::sort(&mut groups, java_order::DEFAULT_CAPACITY, |group| &group.group_id);
     let lines = groups

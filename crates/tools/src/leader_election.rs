@@ -4,10 +4,12 @@
 //! partition without a leader one that is not in sync, which may lose records (KIP-460).
 
 use crate::exit::ToolExit;
-use crate::options::Options;
+use crate::java_exceptions::thrown;
+use crate::options::{Options, invalid_value};
 use crate::properties::in_file;
-use crate::usage::{GENERAL, Usage, exactly_one, option, section};
-use crate::{Bootstrap, connect, java_exceptions, java_order, print_line, text_of};
+use crate::usage::Effect::DestructiveWith;
+use crate::usage::{GENERAL, Usage, exactly_one, option, section, subject};
+use crate::{Bootstrap, admin_at, failures, java_exceptions, java_order, print_line, style, text_of};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::requests;
@@ -24,11 +26,12 @@ use std::time::Duration;
 pub const USAGE: Usage = Usage {
     name: "ottla leader-election",
     about: "Trigger a preferred or unclean leader election",
+    subject: Some(subject("[TOPIC]", "--topic")),
     sections: &[
         section("Election", &[
             option("--election-type <TYPE>",
                 "preferred moves leadership to the first replica. unclean elects an out-of-sync replica for a \
-                 partition without a leader, which may lose records").required(),
+                 partition without a leader, which may lose records").required().effect(DestructiveWith("unclean")),
             option("--partition <N>", "The partition of --topic"),
         ]),
         exactly_one("Partitions", &[
@@ -42,10 +45,9 @@ pub const USAGE: Usage = Usage {
     ],
     examples: &[
         ("Move leadership back to a broker that has restarted",
-         "ottla leader-election --bootstrap-server localhost:9092 --election-type preferred --all-topic-partitions"),
+         "ottla leader-election --election-type preferred --all-topic-partitions"),
         ("Bring a partition online, at the risk of losing records",
-         "ottla leader-election --bootstrap-server localhost:9092 --election-type unclean --topic orders --partition \
-          0"),
+         "ottla leader-election orders --election-type unclean --partition 0"),
     ],
     ..Usage::EMPTY
 };
@@ -69,17 +71,14 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
         .iter()
         .position(|known| known.eq_ignore_ascii_case(kind))
         .ok_or_else(|| {
-            ToolExit::failed(format!(
-                "Cannot parse argument '{kind}' of option election-type
-Value [{kind}] is not one of [[{}]]",
-                TYPES.join(",")
-            ))
+            let detail = format!("Value [{kind}] is not one of [[{}]]", TYPES.join(","));
+            invalid_value("election-type", kind, Some(&detail))
         })?;
     // `None` stands for `--all-topic-partitions`.
     let partitions = match options.text("path-to-json-file")? {
         Some(file) => {
-            let text = text_of(file)
-                .map_err(|ended| ToolExit::failed(format!("java.io.IOException: {}", ended.into_text())))?;
+            let text =
+                text_of(file).map_err(|ended| ToolExit::failed(thrown("java.io.IOException", ended.into_text())))?;
             Some(read(&text).map_err(ToolExit::failed)?)
         }
         None => {
@@ -98,7 +97,7 @@ Value [{kind}] is not one of [[{}]]",
         None => options.text("command-config")?,
     };
     let bootstrap = options.text("bootstrap-server")?.unwrap_or_default();
-    let mut client = connect(&Bootstrap::Brokers(bootstrap), config)?;
+    let mut client = admin_at(&Bootstrap::Brokers(bootstrap), config).await?;
     let given = config.map(in_file).transpose()?.unwrap_or_default();
     if !given.contains_key("default.api.timeout.ms") {
         client.set_timeout(TIMEOUT);
@@ -112,6 +111,7 @@ Value [{kind}] is not one of [[{}]]",
 /// well.
 fn refused(failure: ClientError) -> ToolExit {
     let text = match failure.code {
+        _ if !style::is_kafka() => return failure.into(),
         ErrorCode::RequestTimedOut => "Timeout waiting for election results",
         ErrorCode::ClusterAuthorizationFailed => "Not authorized to perform leader election",
         _ => return ToolExit::failed(java_exceptions::wrapped(&failure)),
@@ -151,7 +151,7 @@ fn check(options: &Options) -> Result<(), ToolExit> {
 /// Parses a file like `{"partitions": [{"topic": "t", "partition": 0}]}`. A partition may occur only once.
 fn read(text: &str) -> Result<BTreeSet<TopicPartition>, Box<dyn Error>> {
     // Kafka's tool includes the exception of its JSON parser.
-    let mapping = |wrong: JsonError| format!("com.fasterxml.jackson.databind.JsonMappingException: {wrong}");
+    let mapping = |wrong: JsonError| thrown("com.fasterxml.jackson.databind.JsonMappingException", wrong);
     let json = Json::parse(text).ok_or("Replica election data is empty")?;
     let list = json.find("partitions").map_err(mapping)?;
     let list = list.ok_or("Replica election data is missing \"partitions\" field")?;
@@ -231,12 +231,12 @@ fn print_results(kind: &str, outcomes: Outcomes) -> Result<(), ToolExit> {
     }
     for (partition, failure) in &failed {
         let reason = java_exceptions::exception(failure);
-        print_line(format_args!(
+        failures::report_openly(format_args!(
             "Error completing leader election ({kind}) for partition: {partition}: {reason}"
         ));
     }
     match failed.len() {
         0 => Ok(()),
-        count => Err(ToolExit::failed(format!("{count} replica(s) could not be elected"))),
+        count => Err(ToolExit::summary(format!("{count} replica(s) could not be elected"))),
     }
 }

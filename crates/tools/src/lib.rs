@@ -1,5 +1,5 @@
-//! Kafka's command line tools, with the same options, texts and exit codes, so that scripts written for them keep
-//! working.
+//! Kafka's command line tools. Under Kafka's names, they have the same options, texts and exit codes, so that scripts
+//! written for them keep working. Under the name `ottla`, they also have short forms and plain errors (`style.rs`).
 //!
 //! Each tool has a module of the same name, a line in `TOOLS`, and one in `src/cli/commands.txt` for `ottla --help`.
 //! Its function `run` gets the arguments, talks to the cluster through the module `client`, and prints. If it ends
@@ -11,6 +11,9 @@
 //! The other modules are shared:
 //! - `options.rs` and `commands.rs` parse the two styles of command line that Kafka's tools have. Both read the
 //!   tool's `USAGE`, which declares its options and examples. `usage/` has the types for that, and prints the help.
+//! - `short_forms/` translates a command line under the name `ottla` for those parsers. `environment.rs` adds the
+//!   address, and `target_cluster.rs` names the cluster before a destructive command.
+//! - `failures.rs` reports the failures after which a tool carries on.
 //! - `java_exceptions.rs`, `java_order.rs`, `date.rs` and `numbers.rs` imitate what Java prints: exceptions, the order
 //!   of hash maps, dates and numbers.
 //! - `output.rs` and `progress.rs` add what Kafka's tools lack: `--output json`, and progress on a terminal.
@@ -37,13 +40,14 @@ mod consumer_groups;
 mod consumer_perf_test;
 mod date;
 mod declared;
-mod default_server;
 mod delegation_tokens;
 mod delete_records;
 mod doctor;
 mod dump_log;
 mod e2e_latency;
+mod environment;
 pub mod exit;
+mod failures;
 mod feature_levels;
 mod features;
 mod get_offsets;
@@ -73,10 +77,13 @@ pub mod scram_users;
 mod search;
 pub mod server_properties;
 mod share_groups;
+mod short_forms;
 pub mod similar;
 pub mod storage;
 mod streams_groups;
+mod style;
 mod table;
+mod target_cluster;
 mod throttle;
 pub mod topic_configs;
 mod topics;
@@ -86,7 +93,6 @@ mod verifiable_consumer;
 mod verifiable_producer;
 
 use crate::balance::decommission;
-pub use crate::default_server::with_default_server;
 use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::progress::print_error;
@@ -98,7 +104,6 @@ use ottla_config::voters::Address;
 use ottla_config::{ConfigError, Properties};
 use ottla_system as system;
 use std::ffi::OsString;
-use std::fmt::Display;
 use std::io;
 use std::io::Write;
 use std::net::ToSocketAddrs;
@@ -158,11 +163,25 @@ tools! {
     "verifiable-producer" verifiable_producer;
 }
 
+/// Further names for two of the tools. They exist only after `ottla`.
+pub static SHORT_NAMES: &[Tool] = &[
+    Tool {
+        name: "consume",
+        usage: &console_consumer::arguments::CONSUME,
+        run: |arguments| Box::pin(console_consumer::run(arguments)),
+    },
+    Tool {
+        name: "produce",
+        usage: &console_producer::PRODUCE,
+        run: |arguments| Box::pin(console_producer::run(arguments)),
+    },
+];
+
 /// A tool that Kafka does not have.
 pub struct OwnTool {
     pub name: &'static str,
     pub command: fn() -> clap::Command,
-    /// The arguments begin with the name.
+    /// The arguments begin with the name. Call this through `start`.
     pub run: fn(&[OsString]) -> ExitCode,
 }
 
@@ -196,22 +215,37 @@ pub fn shell_word(word: &str) -> String {
 }
 
 impl Tool {
-    /// Finds a tool by any of its names.
+    /// Finds a tool by the name of Kafka's script, with or without `kafka-` and `.sh`.
     pub fn find(name: &str) -> Option<&'static Tool> {
         TOOLS.iter().find(|tool| tool.name == plain(name))
     }
 
-    /// Runs the tool. All output is written when this returns.
+    /// Finds the tool for the word after `ottla`, unless that word is one of Kafka's names.
+    pub fn find_command(name: &str) -> Option<&'static Tool> {
+        TOOLS.iter().chain(SHORT_NAMES).find(|tool| tool.name == name)
+    }
+
+    /// Runs the tool as under Kafka's names. All output is written when this returns.
     pub fn run(&self, arguments: Vec<String>) -> ExitCode {
         diagnostics::report_to(|line| print_error(format_args!("ottla: warning: {line}")));
         run_to_end((self.run)(arguments))
     }
 
-    /// Prints the help of the tool, or of the command in `words`. Unlike `--help`, it always prints to standard output
-    /// and succeeds.
-    pub fn help(&self, words: &[String]) -> ExitCode {
-        let running = (self.run)([words, &["--help".to_owned()]].concat());
-        run_to_end(async { running.await.map_err(|help| ToolExit::told(help.into_text())) })
+    /// Runs the tool as under the name `ottla`.
+    pub fn run_as_ottla(&self, arguments: &[String]) -> ExitCode {
+        style::use_ottla(self.name);
+        short_forms::translate(self.usage, arguments).map_or_else(ToolExit::report, |arguments| self.run(arguments))
+    }
+}
+
+impl OwnTool {
+    /// Runs the tool with the connection options from the environment. The arguments begin with its name.
+    pub fn start(&self, arguments: &[OsString]) -> ExitCode {
+        style::use_ottla(self.name);
+        match own_options::complete((self.command)(), arguments) {
+            Ok(arguments) => (self.run)(&arguments),
+            Err(ended) => ended.report(),
+        }
     }
 }
 
@@ -236,6 +270,7 @@ pub fn run_to_end(work: impl Future<Output = Result<(), ToolExit>>) -> ExitCode 
         Err(error) => Err(ToolExit::failed(error.to_string())),
     };
     match ended {
+        Ok(()) if failures::any() => ExitCode::FAILURE,
         Ok(()) => ExitCode::SUCCESS,
         Err(ended) => ended.report(),
     }
@@ -267,9 +302,16 @@ impl<'a> Bootstrap<'a> {
 }
 
 /// Creates a client from `--bootstrap-server` and `--command-config`.
-fn admin(options: &Options) -> Result<Client, ToolExit> {
+async fn admin(options: &Options) -> Result<Client, ToolExit> {
     let bootstrap = options.text("bootstrap-server")?.unwrap_or_default();
-    connect(&Bootstrap::Brokers(bootstrap), options.text("command-config")?)
+    admin_at(&Bootstrap::Brokers(bootstrap), options.text("command-config")?).await
+}
+
+/// Like `connect`, for Kafka's tools. Names the cluster if the command line is destructive.
+async fn admin_at(bootstrap: &Bootstrap<'_>, config: Option<&str>) -> Result<Client, ToolExit> {
+    let mut client = connect(bootstrap, config)?;
+    target_cluster::announce_if_destructive(&mut client).await?;
+    Ok(client)
 }
 
 /// Returns the file in `--command-config` if it does not exist. Each tool reports that in its own words.
@@ -287,16 +329,18 @@ fn connect(bootstrap: &Bootstrap<'_>, config: Option<&str>) -> Result<Client, To
     };
     let (Bootstrap::Brokers(servers) | Bootstrap::Controllers(servers)) = bootstrap;
     // Kafka's tools start with this line whatever is wrong. The reason follows after a stack trace.
-    let refused = |reason| ToolExit::failed(format!("Failed to create new KafkaAdminClient\n{reason}"));
+    let headline = style::decoration("Failed to create new KafkaAdminClient\n");
+    let refused = |reason| ToolExit::failed(format!("{headline}{reason}"));
     let mut settings = ClientSettings::new(servers, &given, "adminclient-1").map_err(refused)?;
     let is_known = |server: &Address| {
         let port = u16::try_from(server.port).unwrap_or(0);
         (server.host.as_str(), port).to_socket_addrs().is_ok()
     };
     if !settings.bootstrap.iter().any(is_known) {
-        return Err(refused(ConfigError::Invalid(
-            "No resolvable bootstrap urls given in bootstrap.servers".to_owned(),
-        )));
+        return Err(refused(ConfigError::Invalid(style::wording(
+            "No resolvable bootstrap urls given in bootstrap.servers",
+            format_args!("Cannot resolve the address {servers}."),
+        ))));
     }
     settings.controllers = matches!(bootstrap, Bootstrap::Controllers(_));
     Ok(Client::new(settings))
@@ -304,12 +348,8 @@ fn connect(bootstrap: &Bootstrap<'_>, config: Option<&str>) -> Result<Client, To
 
 /// Reads a file that an option names.
 fn text_of(file: &str) -> Result<String, ToolExit> {
-    std::fs::read_to_string(file).map_err(|_| ToolExit::failed(format!("Unable to read file {file}")))
-}
-
-/// Prints an error in the log format of Kafka's tools. Does not end the tool. `logger` is the Java class that the line
-/// names as its source.
-fn log_error(logger: &str, text: impl Display) {
-    let time = date::format(system::date(), date::LOG).unwrap_or_default();
-    print_error(format_args!("[{time}] ERROR {text} ({logger})"));
+    std::fs::read_to_string(file).map_err(|error| {
+        let kafka = format!("Unable to read file {file}");
+        ToolExit::failed(style::wording(kafka, format_args!("Cannot read {file}: {error}")))
+    })
 }

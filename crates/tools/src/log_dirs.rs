@@ -4,9 +4,10 @@
 //! after two lines of progress.
 
 use crate::exit::ToolExit;
+use crate::java_exceptions::not_a_number;
 use crate::options::Options;
-use crate::usage::{GENERAL, Usage, option, section};
-use crate::{admin, java_exceptions, java_order, print_line};
+use crate::usage::{GENERAL, Usage, actions, option, section};
+use crate::{admin, java_exceptions, java_order, print_line, style};
 use ottla_client::client::To;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::responses::ByPartition;
@@ -21,17 +22,18 @@ pub const USAGE: Usage = Usage {
     name: "ottla log-dirs",
     about: "Show the size of each replica by broker and log directory",
     sections: &[
-        section("Options", &[
+        actions(&[
             option("--describe", "Print the log directories and their replicas as JSON, in the last line").required(),
+        ]),
+        section("Options", &[
             option("--broker-list <ID,...>", "Only these brokers"),
             option("--topic-list <NAME,...>", "Only these topics"),
         ]),
         GENERAL,
     ],
     examples: &[
-        ("Show all replicas", "ottla log-dirs --bootstrap-server localhost:9092 --describe"),
-        ("Show the disk usage of one topic on broker 1",
-         "ottla log-dirs --bootstrap-server localhost:9092 --describe --broker-list 1 --topic-list orders"),
+        ("Show all replicas", "ottla log-dirs describe"),
+        ("Show the disk usage of one topic on broker 1", "ottla log-dirs describe --broker-list 1 --topic-list orders"),
     ],
     ..Usage::EMPTY
 };
@@ -40,7 +42,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse(&USAGE, &arguments)?;
     options.help_or_version()?;
     options.require(&["bootstrap-server", "describe"])?;
-    let mut client = admin(&options)?;
+    let mut client = admin(&options).await?;
     let entries = |option| -> Result<_, ToolExit> {
         Ok(options
             .text(option)?
@@ -53,16 +55,14 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let known = client.brokers("listNodes").await.map_err(exception_of)?;
     let known: BTreeSet<NodeId> = known.into_iter().map(|(id, _)| id).collect();
     let asked: Result<BTreeSet<NodeId>, ToolExit> = entries("broker-list")?
-        .map(|id| {
-            id.parse()
-                .map_err(|_| ToolExit::failed(format!("For input string: \"{id}\"")))
-        })
+        .map(|id| id.parse().map_err(|_| ToolExit::failed(not_a_number(id))))
         .collect();
     let asked = asked?;
     let missing: BTreeSet<NodeId> = asked.difference(&known).copied().collect();
     if !missing.is_empty() {
         return Err(ToolExit::failed(format!(
-            "ERROR: The given brokers do not exist from --broker-list: {}. Current existent brokers: {}",
+            "{}The given brokers do not exist from --broker-list: {}. Current existent brokers: {}",
+            style::decoration("ERROR: "),
             listed(&missing),
             listed(&known)
         )));

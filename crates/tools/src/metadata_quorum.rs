@@ -5,10 +5,14 @@
 
 use crate::commands::Arguments;
 use crate::exit::ToolExit;
+use crate::java_exceptions::not_a_number;
 use crate::properties::in_file;
+use crate::usage::Effect::Destructive;
 use crate::usage::Number::Integer;
-use crate::usage::{COMMAND_CONFIG, CONNECTION, OptionDeclaration, SHORT_HELP, Usage, command, option, section};
-use crate::{Bootstrap, cluster, connect, java_exceptions, print_line, table};
+use crate::usage::{
+    COMMAND_CONFIG, CONNECTION, OptionDeclaration, SHORT_HELP, Usage, command, option, section, subject,
+};
+use crate::{Bootstrap, admin_at, cluster, java_exceptions, print_line, style, table};
 use ottla_balance::Voter;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
@@ -48,15 +52,15 @@ pub const USAGE: Usage = Usage {
             option("--unregister", "Afterwards, also remove its registration").since_kafka_4_4(),
             DRY_RUN,
             SHORT_HELP,
-        ])]),
+        ])]).of(subject("<ID>", "--controller-id")).effect(Destructive),
     ],
     examples: &[
-        ("Find the active controller", "ottla metadata-quorum --bootstrap-server localhost:9092 describe --status"),
+        ("Find the active controller", "ottla metadata-quorum describe --status"),
         ("Check whether a new controller has caught up",
-         "ottla metadata-quorum --bootstrap-server localhost:9092 describe --replication --human-readable"),
+         "ottla metadata-quorum describe --replication --human-readable"),
         ("Make a new controller a voter",
-         "ottla metadata-quorum --bootstrap-server localhost:9092 --command-config controller.properties \
-          add-controller"),
+         "ottla metadata-quorum add-controller --bootstrap-server localhost:9092 --command-config \
+          controller.properties"),
     ],
     ..Usage::EMPTY
 };
@@ -87,7 +91,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
         arguments.text("--bootstrap-server"),
         arguments.text("--bootstrap-controller"),
     );
-    let mut client = connect(&bootstrap.map_err(ToolExit::failed)?, config)?;
+    let mut client = admin_at(&bootstrap.map_err(ToolExit::failed)?, config).await?;
     let dry = arguments.has("--dry-run");
     let done = match arguments.command {
         "describe" => describe(&mut client, &arguments).await,
@@ -329,7 +333,7 @@ impl Controller {
         let doubtful =
             |what: &str| format!("{what} configuration file. Is this a valid controller configuration file?");
         let id = config.get("node.id").ok_or_else(|| doubtful("node.id not found in"))?;
-        let id: i32 = id.trim().parse().map_err(|_| format!("For input string: \"{id}\""))?;
+        let id: i32 = id.trim().parse().map_err(|_| not_a_number(id))?;
         if id < 0 {
             return Err(doubtful("node.id was negative in"));
         }
@@ -441,9 +445,10 @@ async fn remove(client: &mut Client, arguments: &Arguments, dry: bool) -> Result
 async fn remove_and_unregister(client: &mut Client, request: &RemoveRaftVoterRequest, dry: bool) -> Result<(), String> {
     let (id, directory) = (request.voter_id, request.voter_directory_id);
     let with_advice = |step: &str, failure: ClientError| {
+        let tool = style::wording("kafka-cluster.sh", "ottla cluster");
         format!(
             "Failed to {step} {id}: {failure}. To unregister the controller from the cluster, \
-             run `kafka-cluster.sh unregister-controller --id {id}`."
+             run `{tool} unregister-controller --id {id}`."
         )
     };
     if !dry {

@@ -7,6 +7,7 @@
 //! without their dashes: `options.text("topic")`. Tools that have commands use `commands.rs` instead.
 
 use crate::exit::ToolExit;
+use crate::style::{self, wording};
 use crate::usage::{OptionDeclaration, Usage, Value};
 use ottla_config::voters::parse_address;
 use std::fmt::Display;
@@ -118,8 +119,9 @@ impl Options {
         match self.texts(name)[..] {
             [] => Ok(None),
             [only] => Ok(Some(only)),
-            _ => Err(ToolExit::failed(format!(
-                "Found multiple arguments for option {name}, but you asked for only one"
+            _ => Err(ToolExit::failed(wording(
+                format_args!("Found multiple arguments for option {name}, but you asked for only one"),
+                format_args!("--{name} can be given only once."),
             ))),
         }
     }
@@ -128,7 +130,7 @@ impl Options {
     pub fn parsed<T: FromStr>(&self, name: &str) -> Result<Option<T>, ToolExit> {
         let parse = |text: &str| {
             let parsed = text.parse();
-            parsed.map_err(|_| ToolExit::failed(format!("Cannot parse argument '{text}' of option {name}")))
+            parsed.map_err(|_| invalid_value(name, text, None))
         };
         self.text(name)?.map(parse).transpose()
     }
@@ -151,7 +153,7 @@ impl Options {
     /// Ends the tool with the help or the version if the user asks for it. Without any arguments, prints the help, too.
     /// The exit code after the help is 1.
     pub fn help_or_version(&self) -> Result<(), ToolExit> {
-        if self.is_empty() || self.has("help") {
+        if self.is_empty() && style::is_kafka() || self.has("help") {
             Err(ToolExit::failed(self.usage.help(None)))
         } else if self.has("version") {
             Err(ToolExit::version())
@@ -163,7 +165,10 @@ impl Options {
     /// Fails with the help if one of these options is missing.
     pub fn require(&self, names: &[&str]) -> Result<(), ToolExit> {
         match names.iter().find(|name| !self.has(name)) {
-            Some(missing) => Err(self.usage(format_args!("Missing required argument \"[{missing}]\""))),
+            Some(missing) => Err(self.usage(wording(
+                format_args!("Missing required argument \"[{missing}]\""),
+                format_args!("--{missing} is required."),
+            ))),
             None => Ok(()),
         }
     }
@@ -190,7 +195,19 @@ impl Options {
         }
     }
 
-    /// Returns an error that consists of the message and the help.
+    /// Returns the error for options that are given without the action that they belong to.
+    pub fn unavailable(&self, names: &[&str]) -> ToolExit {
+        if style::is_kafka() {
+            let names = names.join(", ");
+            ToolExit::failed(format!(
+                "Option(s) [{names}] are unavailable given other options on the command line"
+            ))
+        } else {
+            self.usage(format_args!("This command does not take --{}.", names.join(" or --")))
+        }
+    }
+
+    /// Returns the error for a mistake in the command line. Kafka's tools print the help after it.
     pub fn usage(&self, wrong: impl Display) -> ToolExit {
         explained(self.usage, wrong)
     }
@@ -220,8 +237,30 @@ impl Options {
     }
 }
 
+/// Returns the error for a value that an option cannot have. `detail` says which values are allowed.
+pub fn invalid_value(name: &str, text: &str, detail: Option<&str>) -> ToolExit {
+    let message = wording(
+        format_args!("Cannot parse argument '{text}' of option {name}"),
+        format_args!("'{text}' is not a valid value for --{name}."),
+    );
+    ToolExit::failed(match detail {
+        Some(detail) => wording(format_args!("{message}\n{detail}"), style::with_help_hint(&message)),
+        None => message,
+    })
+}
+
 fn explained(usage: &'static Usage, wrong: impl Display) -> ToolExit {
-    ToolExit::failed(format!("{}\n\n{}", wrong.to_string().trim_end(), usage.help(None)))
+    let mut message = wrong.to_string();
+    if style::is_kafka() {
+        return ToolExit::failed(format!("{}\n\n{}", message.trim_end(), usage.help(None)));
+    }
+    // Kafka's messages write an option as `[name]` or `"[name]"`.
+    for option in usage.options() {
+        let bracketed = format!("[{}]", option.bare_name());
+        message = message.replace(&format!("\"{bracketed}\""), option.name());
+        message = message.replace(&bracketed, option.name());
+    }
+    ToolExit::failed(style::with_help_hint(message))
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 use crate::exit::ToolExit;
 use crate::own_options::{connection, flag, option};
 use crate::usage::{Example, examples};
-use crate::{Bootstrap, connect, print_line, run_to_end, shell_word};
+use crate::{Bootstrap, connect, print_line, run_to_end, shell_word, target_cluster};
 use clap::{ArgMatches, Command, value_parser};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
@@ -22,10 +22,8 @@ use tokio::time::sleep;
 
 #[rustfmt::skip]
 const EXAMPLES: &[Example] = &[
-    ("Show which records are lost",
-     "ottla partitions accept-loss --bootstrap-server localhost:9092 --topic orders --partition 0 --dry-run"),
-    ("Accept the loss, after a confirmation prompt",
-     "ottla partitions accept-loss --bootstrap-server localhost:9092 --topic orders --partition 0"),
+    ("Show which records are lost", "ottla partitions accept-loss --topic orders --partition 0 --dry-run"),
+    ("Accept the loss, after a confirmation prompt", "ottla partitions accept-loss --topic orders --partition 0"),
 ];
 
 pub const NAME: &str = "partitions";
@@ -77,6 +75,9 @@ async fn accept_loss(options: &ArgMatches) -> Result<(), ToolExit> {
     let index = options.get_one("partition").copied().unwrap_or_default();
     let partition = TopicPartition::new(text("topic").unwrap_or_default(), index);
     let mut client = connect(&Bootstrap::Brokers(servers), config)?;
+    if !options.get_flag("dry-run") {
+        target_cluster::announce(&mut client).await?;
+    }
     let shown = match ask(&mut client, &partition, &AcceptedLoss::default()).await {
         Err(failure) if failure.code == ErrorCode::LeaderNotAvailable => {
             return Err(no_leader(&partition, servers, config));

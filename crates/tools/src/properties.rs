@@ -1,6 +1,7 @@
 //! Reads properties for tools, from files and from `key=value` arguments.
 
 use crate::exit::ToolExit;
+use crate::java_exceptions::no_such_file;
 use crate::options::Options;
 use ottla_config::providers::expand;
 use ottla_config::{Properties, properties};
@@ -12,11 +13,10 @@ pub fn in_file(file: &str) -> Result<Properties, ToolExit> {
     expand(&as_written(file)?, config_providers::open).map_err(ToolExit::failed)
 }
 
-/// Reads a properties file. If it is missing, the error is only its name, like the message of Java's
-/// `NoSuchFileException`.
+/// Reads a properties file.
 pub fn as_written(file: &str) -> Result<Properties, ToolExit> {
     let text = std::fs::read_to_string(file).map_err(|error| match error.kind() {
-        io::ErrorKind::NotFound => ToolExit::failed(file),
+        io::ErrorKind::NotFound => ToolExit::failed(no_such_file(file)),
         _ => ToolExit::failed(format!("{file}: {error}")),
     })?;
     properties::parse(&text)

@@ -23,7 +23,7 @@ The exit code is 0 with matches, 1 without, and 2 after an error or if some reco
 const EXAMPLES: &[Example] = &[
     ("Find all records with a key", "ottla search --topic orders --key 42"),
     ("Find a customer's records of the last 15 minutes",
-     "ottla search --bootstrap-server localhost:9092 --topic orders --field customer.id=42 --since 15m"),
+     "ottla search --topic orders --field customer.id=42 --since 15m"),
 ];
 
 pub const NAME: &str = "search";
@@ -90,10 +90,7 @@ pub fn run(arguments: &[OsString]) -> ExitCode {
         match search(&command().get_matches_from(arguments)).await {
             Ok(0) => Err(ToolExit::with(1)),
             Ok(_) => Ok(()),
-            Err(failure) => {
-                print_error(failure.into_text());
-                Err(ToolExit::with(2))
-            }
+            Err(failure) => Err(failure.with_code(2)),
         }
     })
 }

@@ -22,6 +22,23 @@ pub fn to(word: &str, names: Vec<(&'static str, &str)>) -> Vec<&'static str> {
     alike.map(|(_, name)| name).collect()
 }
 
+/// Returns the names that begin with `word`, or else the one of which `word` may be a typo. This suggests less than
+/// `to`, which imitates Kafka's tools.
+pub fn meant(word: &str, names: &[&'static str]) -> Vec<&'static str> {
+    let mut meant = Vec::from_iter(
+        names
+            .iter()
+            .copied()
+            .filter(|name| word.len() > 1 && name.starts_with(word)),
+    );
+    meant.sort_unstable();
+    meant.dedup();
+    if meant.is_empty() {
+        meant.extend(ottla_config::keys::closest(word, names.iter().copied()));
+    }
+    meant
+}
+
 /// Cost of turning one word into the other: adding a letter costs 1, replacing one 2, removing one 4, and swapping two
 /// neighbors nothing.
 pub fn distance(from: &str, to: &str) -> usize {

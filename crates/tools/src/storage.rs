@@ -6,7 +6,7 @@
 use crate::commands::Arguments;
 use crate::exit::ToolExit;
 use crate::usage::{OptionDeclaration, SHORT_HELP, Usage, at_most_one, command, option, section};
-use crate::{feature_levels, print_line, server_properties};
+use crate::{failures, feature_levels, java_exceptions, print_line, server_properties, short_forms, style};
 use ottla_config::BrokerConfig;
 use ottla_disk::storage::meta_properties;
 use ottla_disk::storage::meta_properties::MetaProperties;
@@ -70,9 +70,19 @@ const RELEASE: OptionDeclaration = option(
 
 pub const NAME: &str = "storage";
 
-/// Runs the command and returns the exit code.
+/// Runs the command as under Kafka's names, and returns the exit code.
 pub fn run(arguments: &[String]) -> ExitCode {
-    let done = expanded(arguments).and_then(|words| {
+    finish(expanded(arguments))
+}
+
+/// Runs the command as under the name `ottla`.
+pub fn run_as_ottla(arguments: &[String]) -> ExitCode {
+    style::use_ottla(NAME);
+    finish(expanded(arguments).and_then(|words| short_forms::translate(&USAGE, &words)))
+}
+
+fn finish(words: Result<Vec<String>, ToolExit>) -> ExitCode {
+    let done = words.and_then(|words| {
         let arguments = Arguments::parse(&USAGE, &words)?;
         World::with(|world| execute(&arguments, world)).map_err(ToolExit::failed)
     });
@@ -102,6 +112,9 @@ fn execute(arguments: &Arguments, world: &mut World<'_>) -> Result<ExitCode, Str
         "info" => {
             let (lines, code) = info(&configuration(arguments)?);
             lines.iter().for_each(print_line);
+            if code != ExitCode::SUCCESS {
+                failures::report_as_ottla("The log directories have problems.");
+            }
             return Ok(code);
         }
         "format" => format(arguments, &configuration(arguments)?, world).map_err(|error| error.0)?,
@@ -116,12 +129,11 @@ fn execute(arguments: &Arguments, world: &mut World<'_>) -> Result<ExitCode, Str
     Ok(ExitCode::SUCCESS)
 }
 
-/// Reads and checks the file in `--config`. If it is missing, the error is only its name, like the message of Java's
-/// `NoSuchFileException`.
+/// Reads and checks the file in `--config`.
 fn configuration(arguments: &Arguments) -> Result<BrokerConfig, String> {
     let file = arguments.text("--config").ok_or("--config is needed")?;
     if !Path::new(file).exists() {
-        return Err(file.to_owned());
+        return Err(java_exceptions::no_such_file(file));
     }
     server_properties::read(Path::new(file))
         .and_then(|given| server_properties::valid(&given))

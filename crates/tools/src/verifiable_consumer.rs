@@ -6,9 +6,9 @@
 use crate::commands::Arguments;
 use crate::exit::ToolExit;
 use crate::usage::Number::Integer;
-use crate::usage::{BOOTSTRAP_SERVER, COMMAND_CONFIG, SHORT_HELP, Usage, option, section};
+use crate::usage::{BOOTSTRAP_SERVER, COMMAND_CONFIG, SHORT_HELP, TOPIC, Usage, option, section};
 use crate::verifiable_producer::{config, event};
-use crate::{exit, log_error, print_line};
+use crate::{exit, failures, print_line, style};
 use compact_str::CompactString;
 use ottla_client::client::consumer::chunk::FetchedRecord;
 use ottla_client::client::consumer::settings::ConsumerSettings;
@@ -24,6 +24,7 @@ use std::time::Duration;
 pub const USAGE: Usage = Usage {
     name: "ottla verifiable-consumer",
     about: "Consume records and print rebalances and commits as JSON",
+    subject: Some(TOPIC),
     sections: &[
         section("Options", &[
             BOOTSTRAP_SERVER.required(),
@@ -48,11 +49,9 @@ pub const USAGE: Usage = Usage {
         ]),
     ],
     examples: &[
-        ("Watch a member of a group until Ctrl-C",
-         "ottla verifiable-consumer --bootstrap-server localhost:9092 --topic test --group-id check"),
+        ("Watch a member of a group until Ctrl-C", "ottla verifiable-consumer test --group-id check"),
         ("Print 100 records, with the consumer protocol",
-         "ottla verifiable-consumer --bootstrap-server localhost:9092 --topic test --group-id check --group-protocol \
-          consumer --max-messages 100 --verbose"),
+         "ottla verifiable-consumer test --group-id check --group-protocol consumer --max-messages 100 --verbose"),
     ],
     ..Usage::EMPTY
 };
@@ -96,9 +95,13 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
         print_line(event("shutdown_requested", []));
     }
     if let Ok(Err(failure)) = &consumed {
-        log_error(
+        failures::log(
             "org.apache.kafka.tools.VerifiableConsumer",
-            format_args!("Error during processing, terminating consumer process: {failure}"),
+            format_args!(
+                "{}{}",
+                style::decoration("Error during processing, terminating consumer process: "),
+                style::reason(failure)
+            ),
         );
     }
     let revoked = match arguments.number::<i32>("--close-timeout") {

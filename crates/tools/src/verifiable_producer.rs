@@ -5,11 +5,11 @@
 
 use crate::commands::Arguments;
 use crate::exit::ToolExit;
-use crate::java_exceptions::exception;
+use crate::java_exceptions::class;
 use crate::throttle::Throttle;
 use crate::usage::Number::{Integer, Long};
-use crate::usage::{BOOTSTRAP_SERVER, COMMAND_CONFIG, SHORT_HELP, Usage, exactly_one, option, section};
-use crate::{exit, print_line, properties};
+use crate::usage::{BOOTSTRAP_SERVER, COMMAND_CONFIG, SHORT_HELP, TOPIC, Usage, exactly_one, option, section};
+use crate::{exit, failures, print_line, properties, style};
 use ottla_client::client::producer::settings::ProducerSettings;
 use ottla_client::client::producer::{Delivery, Outgoing, Producer};
 use ottla_config::Properties;
@@ -23,6 +23,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub const USAGE: Usage = Usage {
     name: "ottla verifiable-producer",
     about: "Produce numbered records and print each acknowledgement as JSON",
+    subject: Some(TOPIC),
     sections: &[
         // Kafka's tool words its error as for a choice, although there is only this option.
         exactly_one("Connection", &[BOOTSTRAP_SERVER]),
@@ -43,10 +44,9 @@ pub const USAGE: Usage = Usage {
         ]),
     ],
     examples: &[
-        ("Send the numbers 0 to 99",
-         "ottla verifiable-producer --bootstrap-server localhost:9092 --topic test --max-messages 100"),
+        ("Send the numbers 0 to 99", "ottla verifiable-producer test --max-messages 100"),
         ("Send ten records per second until Ctrl-C, to see which fail in an outage",
-         "ottla verifiable-producer --bootstrap-server localhost:9092 --topic test --throughput 10"),
+         "ottla verifiable-producer test --throughput 10"),
     ],
     ..Usage::EMPTY
 };
@@ -182,8 +182,8 @@ fn print_events(form: RecordFormat, counted: &Counted, delivery: &Delivery<'_>) 
                 ));
             }
             Err(failure) => {
-                let exception_of = exception(failure);
-                let class = exception_of.split(": ").next().unwrap_or_default();
+                failures::report_as_ottla(style::reason(failure));
+                let class = class(failure.code);
                 print_line(event(
                     "producer_send_error",
                     [

@@ -43,9 +43,10 @@ ottla configs $CONNECT --alter --user {{ $name }} --add-config-file /tmp/user.pr
 {{- end }}
 {{- end }}
 
+{{- /* Under Kafka's name, the first command waits a minute for the cluster instead of five seconds. */}}
 {{- /* Once the cluster answers, a mistake in one topic or user must not hold up the others. */}}
 {{- define "ottla.setupScript" }}
-ottla cluster cluster-id $CONNECT
+ottla kafka-cluster cluster-id $CONNECT
 set +e
 trap 'failed=1' ERR
 {{- . }}

@@ -9,8 +9,9 @@ mod wanted;
 use crate::acls::binding::{Entry, Lists, Pattern, lines};
 use crate::exit::ToolExit;
 use crate::options::Options;
-use crate::usage::{CONNECTION, HELP, Usage, VERSION, exactly_one, option, section};
-use crate::{Bootstrap, connect, java_exceptions, java_order, print_line};
+use crate::usage::Effect::Destructive;
+use crate::usage::{CONNECTION, HELP, Usage, VERSION, actions, option, section};
+use crate::{Bootstrap, admin_at, java_exceptions, java_order, print_line, style};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, requests};
 use ottla_decisions::auth::resource::{Operation, PatternType, Permission};
@@ -25,10 +26,11 @@ pub const USAGE: Usage = Usage {
     name: "ottla acls",
     about: "List, add and remove ACLs",
     sections: &[
-        exactly_one("Actions", &[
+        actions(&[
             option("--list", "Print the ACLs of the given resources, or all ACLs"),
             option("--add", "Add ACLs to the given resources"),
-            option("--remove", "Remove ACLs from the given resources; without a principal, remove all their ACLs"),
+            option("--remove", "Remove ACLs from the given resources; without a principal, remove all their ACLs")
+                .effect(Destructive),
         ]),
         section("Resources", &[
             option("--topic <NAME>", "A topic, or '*' for all; can be repeated"),
@@ -66,13 +68,10 @@ pub const USAGE: Usage = Usage {
         ]),
     ],
     examples: &[
-        ("Let alice write to a topic",
-         "ottla acls --bootstrap-server localhost:9092 --add --allow-principal User:alice --producer --topic orders"),
+        ("Let alice write to a topic", "ottla acls add --allow-principal User:alice --producer --topic orders"),
         ("Let bob read it in the group shop",
-         "ottla acls --bootstrap-server localhost:9092 --add --allow-principal User:bob --consumer --topic orders \
-          --group shop"),
-        ("Show all ACLs that apply to it",
-         "ottla acls --bootstrap-server localhost:9092 --list --topic orders --resource-pattern-type match"),
+         "ottla acls add --allow-principal User:bob --consumer --topic orders --group shop"),
+        ("Show all ACLs that apply to it", "ottla acls list --topic orders --resource-pattern-type match"),
     ],
     ..Usage::EMPTY
 };
@@ -86,7 +85,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse_or_explain(&USAGE, &arguments)?;
     options.help_or_version()?;
     wanted::check(&options)?;
-    let mut client = open(&options).map_err(executing)?;
+    let mut client = open(&options).await.map_err(executing)?;
     if options.has("add") {
         add(&mut client, &options).await
     } else if options.has("remove") {
@@ -96,23 +95,23 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     }
 }
 
-fn open(options: &Options) -> Result<Client, ToolExit> {
+async fn open(options: &Options) -> Result<Client, ToolExit> {
     let config = options.text("command-config")?;
     if config.is_none() && options.has("command-config") {
         print_line("Did not load any properties since the property file is not specified");
     }
     match options.text("bootstrap-server")? {
-        Some(brokers) => connect(&Bootstrap::Brokers(brokers), config),
+        Some(brokers) => admin_at(&Bootstrap::Brokers(brokers), config).await,
         None => {
             let controllers = options.text("bootstrap-controller")?.unwrap_or_default();
-            connect(&Bootstrap::Controllers(controllers), config)
+            admin_at(&Bootstrap::Controllers(controllers), config).await
         }
     }
 }
 
 /// Adds the prefix with which Kafka's tool reports errors. It prints them to standard output, like its results.
 fn executing(wrong: ToolExit) -> ToolExit {
-    ToolExit::failed_openly(format!("Error while executing ACL command: {}", wrong.into_text()))
+    ToolExit::failed_openly(style::decoration("Error while executing ACL command: ").to_owned() + &wrong.into_text())
 }
 
 fn refused(failure: ClientError) -> ToolExit {
@@ -192,8 +191,16 @@ async fn remove(client: &mut Client, options: &Options) -> Result<(), ToolExit> 
 /// Asks the user, and returns whether the answer is `y`. Fails without a terminal, as Kafka's tool does, so scripts
 /// need `--force`.
 fn confirms(question: &str) -> Result<bool, ToolExit> {
+    let has_terminal = io::stdin().is_terminal() && io::stdout().is_terminal();
+    if !has_terminal && !style::is_kafka() {
+        let message = "Cannot ask for confirmation without a terminal.";
+        return Err(ToolExit::failed(style::with_hint(
+            message,
+            "to remove the ACLs without asking, add --force",
+        )));
+    }
     print_line(question);
-    if !io::stdin().is_terminal() || !io::stdout().is_terminal() {
+    if !has_terminal {
         return Err(executing(ToolExit::failed(NOBODY_THERE)));
     }
     let mut answer = String::new();

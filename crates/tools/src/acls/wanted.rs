@@ -3,7 +3,7 @@
 use crate::acls::binding::{Entry, Lists, Pattern};
 use crate::acls::executing;
 use crate::exit::ToolExit;
-use crate::options::Options;
+use crate::options::{Options, invalid_value};
 use ottla_decisions::auth::resource::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
 use std::collections::BTreeSet;
 
@@ -74,9 +74,7 @@ pub fn pattern_type(options: &Options) -> Result<PatternType, ToolExit> {
         } else {
             format!("Value [{text}] is not one of [ANY|MATCH|LITERAL|PREFIXED]")
         };
-        ToolExit::failed(format!(
-            "Cannot parse argument '{text}' of option resource-pattern-type\n{reason}"
-        ))
+        invalid_value("resource-pattern-type", text, Some(&reason))
     })
 }
 

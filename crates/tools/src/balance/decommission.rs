@@ -28,10 +28,9 @@ use tokio::time::timeout;
 
 #[rustfmt::skip]
 const EXAMPLES: &[Example] = &[
-    ("Show where the replicas of broker 4 would go", "ottla decommission --bootstrap-server localhost:9092 --broker 4"),
-    ("Move them, and remove the broker once it is stopped",
-     "ottla decommission --bootstrap-server localhost:9092 --broker 4 --execute"),
-    ("Cancel, and keep the broker", "ottla decommission --bootstrap-server localhost:9092 --broker 4 --cancel"),
+    ("Show where the replicas of broker 4 would go", "ottla decommission --broker 4"),
+    ("Move them, and remove the broker once it is stopped", "ottla decommission --broker 4 --execute"),
+    ("Cancel, and keep the broker", "ottla decommission --broker 4 --cancel"),
 ];
 
 pub const NAME: &str = "decommission";
@@ -153,7 +152,7 @@ impl Decommission {
         let (known, unknown): (BTreeSet<NodeId>, _) = self.brokers.iter().copied().partition(is_known);
         for id in unknown {
             print_error(format!(
-                "The cluster has no broker {id}. It may have been removed already."
+                "ottla: The cluster has no broker {id}. It may have been removed already."
             ));
         }
         self.brokers = known;

@@ -6,7 +6,7 @@ use crate::balance::throttles::Throttles;
 use crate::balance::{report, requests};
 use crate::exit::ToolExit;
 use crate::own_options::text;
-use crate::{Bootstrap, connect, print_error, print_line};
+use crate::{Bootstrap, connect, print_error, print_line, target_cluster};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use ottla_balance::{Allowed, Goal, Move, Obstacle, Plan, Reason, Rule, Step, next_step, plan};
@@ -43,6 +43,10 @@ impl Execution {
     pub async fn connect(options: &ArgMatches, goal: Goal, is_attended: bool) -> Result<Execution, ToolExit> {
         let servers = Bootstrap::Brokers(text(options, "bootstrap-server").unwrap_or_default());
         let mut client = connect(&servers, text(options, "command-config"))?;
+        let changes = |name| matches!(options.try_get_one(name), Ok(Some(true)));
+        if ["execute", "watch", "cancel"].into_iter().any(changes) {
+            target_cluster::announce(&mut client).await?;
+        }
         let number = |name| options.get_one::<i64>(name).copied().unwrap_or_default();
         let max_disk_percent = number("max-disk-percent");
         let mut snapshot = Snapshot::read_settled(&mut client, max_disk_percent)

@@ -27,10 +27,9 @@ use std::time::Duration;
 
 #[rustfmt::skip]
 const EXAMPLES: &[Example] = &[
-    ("Show what would move", "ottla balance --bootstrap-server localhost:9092"),
-    ("Fill a new broker, at 100 MB/s", "ottla balance --bootstrap-server localhost:9092 --execute --throttle 100MB"),
-    ("Give a topic three replicas",
-     "ottla balance --bootstrap-server localhost:9092 --topic orders --replication-factor 3 --execute"),
+    ("Show what would move", "ottla balance"),
+    ("Fill a new broker, at 100 MB/s", "ottla balance --execute --throttle 100MB"),
+    ("Give a topic three replicas", "ottla balance --topic orders --replication-factor 3 --execute"),
 ];
 
 pub const NAME: &str = "balance";

@@ -4,8 +4,8 @@ use crate::configs::describe::{configs, node_to_ask, number_of, singular};
 use crate::configs::entities::{CLIENTS, Entities, IPS, LOGGERS, USERS};
 use crate::configs::{ConfigsError, quotas, usage_error, users};
 use crate::options::Options;
-use crate::print_line;
 use crate::properties::as_written;
+use crate::{print_line, style};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, requests};
 use ottla_config::Properties;
@@ -52,10 +52,11 @@ impl Changes {
         }
         if let Some(text) = options.text("add-config")? {
             added.extend(pairs(text).ok_or_else(|| {
-                usage_error(
-                    "requirement failed: Invalid entity config: all configs to be added must be in the format \"key=val\" or  \
+                usage_error(format!(
+                    "{}Invalid entity config: all configs to be added must be in the format \"key=val\" or  \
                      \"key=[val1,val2]\" to group values which contain commas.",
-                )
+                    style::decoration("requirement failed: ")
+                ))
             })?);
         }
         let legal = |letter: char| letter.is_ascii_alphanumeric() || "$._-".contains(letter);

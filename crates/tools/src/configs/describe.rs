@@ -5,7 +5,7 @@ use crate::configs::{ConfigsError, quotas, usage_error, users};
 use crate::options::Options;
 use crate::topic_configs::source;
 use crate::topics::all_topics;
-use crate::{java_order, print_line};
+use crate::{failures, java_order, print_line};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To, requests};
 use ottla_decisions::controller::check_topic_name;
@@ -47,7 +47,7 @@ pub fn singular(kind: &str) -> &str {
 /// Prints the configs of one entity, or of all entities of the type. Without `all`, prints only their dynamic configs.
 async fn resources(client: &mut Client, kind: &str, name: Option<&String>, all: bool) -> Result<(), ConfigsError> {
     let Some(names) = selected(client, kind, name, all).await? else {
-        print_line(missing(kind, name));
+        failures::report_openly(missing(kind, name));
         return Ok(());
     };
     for name in names {

@@ -14,8 +14,9 @@ use crate::configs::entities::Entities;
 use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::output::Output;
-use crate::usage::{COMMAND_CONFIG, CONNECTION, HELP, Usage, VERSION, exactly_one, option, section};
-use crate::{Bootstrap, connect, output};
+use crate::usage::Effect::Destructive;
+use crate::usage::{COMMAND_CONFIG, CONNECTION, HELP, Usage, VERSION, actions, option, section};
+use crate::{Bootstrap, admin_at, output, style};
 use ottla_client::client::failure::ClientError;
 use ottla_types::ErrorCode;
 
@@ -24,7 +25,7 @@ pub const USAGE: Usage = Usage {
     name: "ottla configs",
     about: "Describe and alter configs, quotas and SCRAM credentials",
     sections: &[
-        exactly_one("Actions", &[
+        actions(&[
             option("--describe", "Print the configs of one entity, or of all entities of a type"),
             option("--alter", "Set or delete configs of one entity"),
         ]),
@@ -51,7 +52,7 @@ pub const USAGE: Usage = Usage {
         section("Options", &[
             option("--add-config <KEY=VALUE,...>", "Configs to set. Put a value with commas in brackets: a=[1,2]"),
             option("--add-config-file <FILE>", "Configs to set, from a properties file"),
-            option("--delete-config <KEY,...>", "Configs to reset to their defaults"),
+            option("--delete-config <KEY,...>", "Configs to reset to their defaults").effect(Destructive),
             option("--all", "With --describe, also print defaults and inherited values"),
             output::OPTION,
             COMMAND_CONFIG,
@@ -61,16 +62,13 @@ pub const USAGE: Usage = Usage {
         CONNECTION,
     ],
     notes: "\
-`--describe --all` shows the configs of a topic, a broker or a group. The quota configs are
+`describe --all` shows the configs of a topic, a broker or a group. The quota configs are
 producer_byte_rate, consumer_byte_rate, request_percentage, controller_mutation_rate and connection_creation_rate.",
     examples: &[
-        ("Show all configs of a topic",
-         "ottla configs --bootstrap-server localhost:9092 --describe --topic orders --all"),
-        ("Keep its records for one day",
-         "ottla configs --bootstrap-server localhost:9092 --alter --topic orders --add-config retention.ms=86400000"),
+        ("Show all configs of a topic", "ottla configs describe --topic orders --all"),
+        ("Keep its records for one day", "ottla configs alter --topic orders --add-config retention.ms=86400000"),
         ("Set the password of a user",
-         "ottla configs --bootstrap-server localhost:9092 --alter --user alice --add-config \
-          'SCRAM-SHA-256=[password=secret]'"),
+         "ottla configs alter --user alice --add-config 'SCRAM-SHA-256=[password=secret]'"),
     ],
     ..Usage::EMPTY
 };
@@ -92,8 +90,8 @@ impl From<ToolExit> for ConfigsError {
 impl From<ClientError> for ConfigsError {
     fn from(failure: ClientError) -> ConfigsError {
         match failure.code {
-            ErrorCode::UnsupportedVersion => ConfigsError::Ended(ToolExit::failed(failure.to_string())),
-            _ => ConfigsError::Unforeseen(failure.to_string()),
+            ErrorCode::UnsupportedVersion => ConfigsError::Ended(failure.into()),
+            _ => ConfigsError::Unforeseen(style::reason(&failure)),
         }
     }
 }
@@ -106,9 +104,12 @@ fn usage_error(text: impl ToString) -> ConfigsError {
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     act(&arguments).await.map_err(|wrong| match wrong {
         ConfigsError::Ended(ended) => ended,
-        ConfigsError::Unforeseen(reason) => ToolExit::failed(format!(
-            "Error while executing config command with args '{}'\n{reason}",
-            arguments.join(" ")
+        ConfigsError::Unforeseen(reason) => ToolExit::failed(style::wording(
+            format_args!(
+                "Error while executing config command with args '{}'\n{reason}",
+                arguments.join(" ")
+            ),
+            &reason,
         )),
     })
 }
@@ -122,7 +123,9 @@ async fn act(arguments: &[String]) -> Result<(), ConfigsError> {
     let bootstrap = Bootstrap::new(options.text("bootstrap-server")?, options.text("bootstrap-controller")?);
     let bootstrap = bootstrap.map_err(|wrong| options.usage(wrong))?;
     let config = options.text("command-config")?;
-    let mut client = connect(&bootstrap, config).map_err(|ended| ConfigsError::Unforeseen(ended.into_text()))?;
+    let mut client = admin_at(&bootstrap, config)
+        .await
+        .map_err(|ended| ConfigsError::Unforeseen(ended.into_text()))?;
     if options.has("alter") {
         alter::run(&mut client, &options, &entities).await
     } else if format == Output::Json {

@@ -4,7 +4,7 @@ use crate::configs::alter::Changes;
 use crate::configs::entities::{CLIENTS, Entities, USERS};
 use crate::configs::{ConfigsError, quotas, usage_error};
 use crate::scram_users::DEFAULT_ITERATIONS;
-use crate::{java_exceptions, print_line, scram_users};
+use crate::{failures, java_exceptions, print_line, scram_users, style};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_decisions::auth::scram::Mechanism;
@@ -36,9 +36,9 @@ pub async fn describe(client: &mut Client, entities: &Entities) -> Result<(), Co
             continue;
         }
         if let Err(failure) = ClientError::check(user.error_code, user.error_message.as_deref()) {
-            let reason = java_exceptions::exception(&failure);
-            print_line(format_args!(
-                "Error retrieving SCRAM credential configs for user-principal '{name}': ExecutionException: {reason}"
+            let reason = java_exceptions::thrown("ExecutionException", java_exceptions::exception(&failure));
+            failures::report_openly(format_args!(
+                "Error retrieving SCRAM credential configs for user-principal '{name}': {reason}"
             ));
             continue;
         }
@@ -79,8 +79,8 @@ fn check(entities: &Entities, changes: &Changes) -> Result<(), ConfigsError> {
     };
     let refused = |verb: &str, collection: &str, keys: Vec<&str>| {
         usage_error(format!(
-            "Only {kinds} configs can be {verb} for '{whose}' using --bootstrap-server. Unexpected config names: {collection}({})",
-            keys.join(", ")
+            "Only {kinds} configs can be {verb} for '{whose}' using --bootstrap-server. Unexpected config names: {}",
+            style::wording(format_args!("{collection}({})", keys.join(", ")), keys.join(", "))
         ))
     };
     let added: Vec<&str> = changes.added.keys().map(String::as_str).collect();

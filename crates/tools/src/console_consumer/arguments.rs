@@ -3,10 +3,12 @@
 
 use crate::console_consumer::formatter::Formatter;
 use crate::exit::ToolExit;
+use crate::java_exceptions::no_such_class;
 use crate::options::Options;
-use crate::schemas;
-use crate::usage::{BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Section, Usage, VERSION, exactly_one, option, section};
-use crate::{java_order, print_line, properties};
+use crate::usage::{
+    BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Section, TOPIC, Usage, VERSION, exactly_one, option, section,
+};
+use crate::{java_order, print_line, properties, schemas};
 use ottla_client::client::consumer::Start;
 use ottla_client::client::consumer::settings::ConsumerSettings;
 use ottla_config::{ConfigError, Properties};
@@ -18,6 +20,7 @@ use regex::Regex;
 pub const USAGE: Usage = Usage {
     name: "ottla console-consumer",
     about: "Consume records and print them",
+    subject: Some(TOPIC.or("--include")),
     sections: &[
         exactly_one("Topics", &[
             option("--topic <NAME>", "The topic to read"),
@@ -43,16 +46,24 @@ pub const USAGE: Usage = Usage {
     ],
     notes: FORMATTERS,
     examples: &[
-        ("Print all records of a topic, and wait for more",
-         "ottla console-consumer --bootstrap-server localhost:9092 --topic orders --from-beginning"),
+        ("Print all records of a topic, and wait for more", "ottla console-consumer orders --from-beginning"),
         ("Print new records with their keys, as a member of a group",
-         "ottla console-consumer --bootstrap-server localhost:9092 --topic orders --group shop --formatter-property \
-          print.key=true"),
-        ("Print one record",
-         "ottla console-consumer --bootstrap-server localhost:9092 --topic orders --partition 0 --offset 42 \
-          --max-messages 1"),
+         "ottla console-consumer orders --group shop --formatter-property print.key=true"),
+        ("Print one record", "ottla console-consumer orders --partition 0 --offset 42 --max-messages 1"),
     ],
     ..Usage::EMPTY
+};
+
+#[rustfmt::skip]
+pub const CONSUME: Usage = Usage {
+    name: "ottla consume",
+    examples: &[
+        ("Print all records of a topic, and wait for more", "ottla consume orders --from-beginning"),
+        ("Print the first ten records, and exit", "ottla consume orders --from-beginning --max-messages 10"),
+        ("Print records with their keys, and continue where the group has stopped",
+         "ottla consume orders --group shop --formatter-property print.key=true"),
+    ],
+    ..USAGE
 };
 
 /// This and the next two constants also serve the console share consumer.
@@ -273,7 +284,7 @@ fn start(options: &Options) -> Result<Start, ToolExit> {
 pub fn formatter(options: &Options, registry: Option<&str>) -> Result<Formatter, ToolExit> {
     let class = options.text("formatter")?;
     if let Some(unknown) = class.filter(|class| !Formatter::is_known(class)) {
-        return Err(options.usage(unknown));
+        return Err(options.usage(no_such_class(unknown)));
     }
     if options.has("property") && options.has("formatter-property") {
         return Err(options.usage("Options --property and --formatter-property cannot be specified together."));

@@ -3,7 +3,7 @@
 //! They are chosen by their full class name, as with `--value-deserializer`. Only the classes in `KNOWN` exist here,
 //! because no Java code can be loaded. Numbers are big-endian.
 
-use crate::log_error;
+use crate::failures;
 use ottla_config::value::java_double;
 use std::fmt::Write;
 
@@ -44,7 +44,7 @@ impl Deserializer {
             .and_then(|name| name.strip_suffix("Deserializer"));
         let found = KNOWN.iter().find(|(known, _)| Some(*known) == name);
         if found.is_none() {
-            log_error(
+            failures::log(
                 "org.apache.kafka.tools.consumer.DefaultMessageFormatter",
                 format_args!("Unable to instantiate a deserializer from {class}"),
             );

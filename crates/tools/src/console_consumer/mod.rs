@@ -11,9 +11,10 @@ pub use crate::console_consumer::arguments::USAGE;
 use crate::console_consumer::formatter::Formatter;
 use crate::exit::ToolExit;
 use crate::options::Options;
-use crate::{exit, log_error, print_error, print_line};
+use crate::{exit, failures, print_error, print_line, progress, style};
 use ottla_client::client::consumer::Consumer;
 use ottla_client::client::consumer::chunk::FetchedRecord;
+use ottla_client::client::diagnostics;
 use ottla_client::client::failure::ClientError;
 use ottla_system as system;
 use ottla_system::Instant;
@@ -35,17 +36,12 @@ const FOREVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse_or_explain(&USAGE, &words)?;
     let wanted = ConsumerOptions::read(&options)?;
-    let unknown = |reason: String| {
-        log_error(LOGGER, format_args!("Unknown error when running consumer: {reason}"));
-        ToolExit::with(1)
-    };
+    let unknown = |reason: String| cannot_run(LOGGER, &reason);
     let settings = wanted.settings().map_err(|error| unknown(error.to_string()))?;
     let mut consumer = Consumer::new(settings);
-    let Ok(mut printing) = Printer::new(&options, &wanted.formatter, LOGGER) else {
-        // Kafka's tool parses `--max-messages` only now, after it has created the consumer.
-        print_error(processed(0));
-        return Err(ToolExit::with(1));
-    };
+    // Kafka's tool parses `--max-messages` only now, and prints nothing but the count if that fails.
+    let printing = Printer::new(&options, &wanted.formatter, LOGGER);
+    let mut printing = printing.map_err(|ended| ToolExit::failed(style::wording(processed(0), ended.into_text())))?;
     let begun = match (&wanted.topic, wanted.partition, &wanted.include) {
         (Some(topic), Some(partition), _) => {
             consumer.assign(topic, partition, wanted.start);
@@ -56,16 +52,28 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
     };
     begun.map_err(|failure| unknown(failure.to_string()))?;
     printing.on_error = options.has("skip-message-on-error").then_some("skipping");
+    let starts_at_end = !["from-beginning", "offset", "group"]
+        .iter()
+        .any(|name| options.has(name));
+    if starts_at_end && progress::is_watched() && !style::is_kafka() {
+        print_error("Waiting for new records. To read the existing ones too, add --from-beginning.");
+    }
     let signal = printing.run(&mut consumer).await;
     if printing.is_output_closed {
         consumer.undo_poll();
     }
     consumer.close().await;
-    print_error(processed(printing.count));
     printing.finish(signal)
 }
 
-pub fn processed(count: u64) -> String {
+/// Logs an error that ends a consumer.
+pub fn cannot_run(logger: &str, reason: &str) -> ToolExit {
+    let unknown = style::decoration("Unknown error when running consumer: ");
+    failures::log(logger, format_args!("{unknown}{reason}"));
+    ToolExit::with(1)
+}
+
+fn processed(count: u64) -> String {
     format!("Processed a total of {count} messages")
 }
 
@@ -126,8 +134,11 @@ impl<'f> Printer<'f> {
         })
     }
 
-    /// The result of the tool. The exit code of a signal wins over any other.
+    /// Prints the number of records, and returns the result of the tool. The exit code of a signal wins over any other.
     pub fn finish(self, signal: Option<u8>) -> Result<(), ToolExit> {
+        if self.count > 0 || !failures::any() {
+            print_error(processed(self.count));
+        }
         if self.prints_events {
             print_line("shutdown_complete");
         }
@@ -143,7 +154,7 @@ impl<'f> Printer<'f> {
         let signal = match system::stop_signal() {
             Ok(signal) => signal,
             Err(reason) => {
-                print_error(reason);
+                failures::report(reason);
                 return None;
             }
         };
@@ -159,32 +170,43 @@ impl<'f> Printer<'f> {
                 number = &mut signal => Err(number),
                 polled = consumer.poll(Instant::now() + self.timeout, self) => Ok(polled),
             };
-            if self.output.flush().is_err() {
+            if let Err(error) = self.output.flush() {
+                // It is not an error if the reader closes the pipe, as `head` does.
+                if error.kind() != io::ErrorKind::BrokenPipe {
+                    failures::report_as_ottla(format_args!("Cannot write to standard output: {error}"));
+                }
                 self.output_is_closed();
             }
             match polled {
                 Err(signal) => return Some(signal),
-                // No record has arrived within `--timeout-ms`.
-                Ok(Ok(0)) => self.stop_for(&"org.apache.kafka.common.errors.TimeoutException"),
+                Ok(Ok(0)) => self.time_is_up(),
                 Ok(Ok(_)) => {}
-                Ok(Err(failure)) => self.stop_for(&failure),
+                Ok(Err(failure)) => self.stop_for(&style::reason(&failure)),
             }
         }
         None
     }
 
-    /// Logs an error of the consumer, or the end of `--timeout-ms`, and stops. The exit code is still 0.
-    fn stop_for(&mut self, reason: &dyn std::fmt::Display) {
-        log_error(
-            self.logger,
-            format_args!("Error processing message, terminating consumer process: {reason}"),
-        );
+    /// No record has arrived within `--timeout-ms`. The user has asked for this end, but Kafka's tool logs an error.
+    fn time_is_up(&mut self) {
+        if style::is_kafka() {
+            self.stop_for("org.apache.kafka.common.errors.TimeoutException");
+        } else if let Some(failure) = diagnostics::never_reached() {
+            self.stop_for(&style::reason(&failure));
+        }
+        self.ended = Some(0);
+    }
+
+    /// Logs an error of the consumer, and stops. Kafka's tool still exits with 0.
+    fn stop_for(&mut self, reason: &str) {
+        let ending = style::decoration("Error processing message, terminating consumer process: ");
+        failures::log(self.logger, format_args!("{ending}{reason}"));
         self.ended = Some(0);
     }
 
     fn output_is_closed(&mut self) {
         // Report this only once, although writing the rest of the buffer fails, too.
-        if self.ended.is_none() {
+        if self.ended.is_none() && style::is_kafka() {
             print_error("Unable to write to standard out, closing consumer.");
         }
         (self.ended, self.is_output_closed) = (Some(0), true);
@@ -201,15 +223,12 @@ impl<'f> Printer<'f> {
         match (&written, self.on_error) {
             (Ok(()), _) => {}
             (Err(formatter::Problem::Output), _) => self.output_is_closed(),
-            (Err(formatter::Problem::Record(reason)), Some(doing)) => log_error(
+            (Err(formatter::Problem::Record(reason)), Some(doing)) => failures::log(
                 self.logger,
                 format_args!("Error processing message, {doing} this message: {reason}"),
             ),
             (Err(formatter::Problem::Record(reason)), None) => {
-                log_error(
-                    self.logger,
-                    format_args!("Unknown error when running consumer: {reason}"),
-                );
+                cannot_run(self.logger, reason);
                 self.ended = Some(1);
             }
         }

@@ -1,7 +1,7 @@
 //! `kafka-console-producer`: sends each line of its input as a record.
 //!
 //! `lines.rs` splits the input into lines, and `form.rs` splits a line into headers, key and value. Without `--sync`, a
-//! record that cannot be delivered is only logged, and the exit code stays 0.
+//! record that cannot be delivered does not end the tool.
 
 mod encoder;
 mod form;
@@ -11,10 +11,10 @@ use crate::console_producer::encoder::Encoder;
 use crate::console_producer::form::{LineFormat, Parts};
 use crate::console_producer::lines::Lines;
 use crate::exit::ToolExit;
-use crate::java_exceptions::exception;
+use crate::java_exceptions::{exception, no_such_class};
 use crate::options::Options;
-use crate::usage::{BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Usage, VERSION, option, section};
-use crate::{exit, log_error, print_error, print_line, properties};
+use crate::usage::{BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, TOPIC, Usage, VERSION, option, section};
+use crate::{exit, failures, print_error, print_line, properties, style};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::producer::settings::ProducerSettings;
@@ -32,6 +32,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub const USAGE: Usage = Usage {
     name: "ottla console-producer",
     about: "Produce a record for each line of standard input",
+    subject: Some(TOPIC),
     sections: &[
         section("Records", &[
             option("--topic <NAME>", "The topic to write to").required(),
@@ -71,15 +72,24 @@ pub const USAGE: Usage = Usage {
     ],
     notes: READER_PROPERTIES,
     examples: &[
-        ("Send one record", "echo hello | ottla console-producer --bootstrap-server localhost:9092 --topic orders"),
+        ("Send one record", "echo hello | ottla console-producer orders"),
         ("Send lines like 42:paid as key and value",
-         "ottla console-producer --bootstrap-server localhost:9092 --topic orders --reader-property parse.key=true \
-          --reader-property key.separator=:"),
-        ("Send a file, compressed",
-         "ottla console-producer --bootstrap-server localhost:9092 --topic orders --compression-codec zstd < \
-          orders.txt"),
+         "ottla console-producer orders --reader-property parse.key=true --reader-property key.separator=:"),
+        ("Send a file, compressed", "ottla console-producer orders --compression-codec zstd < orders.txt"),
     ],
     ..Usage::EMPTY
+};
+
+#[rustfmt::skip]
+pub const PRODUCE: Usage = Usage {
+    name: "ottla produce",
+    examples: &[
+        ("Send one record", "echo hello | ottla produce orders"),
+        ("Send lines like 42:paid as key and value",
+         "ottla produce orders --reader-property parse.key=true --reader-property key.separator=:"),
+        ("Send a file, compressed", "ottla produce orders --compression-codec zstd < orders.txt"),
+    ],
+    ..USAGE
 };
 
 const READER_PROPERTIES: &str = "\
@@ -137,8 +147,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     check(&options)?;
     let reader = options.text("line-reader")?.unwrap_or(READER);
     if reader != READER {
-        // Java's exception for an unknown class contains nothing but its name.
-        return Err(ToolExit::failed(reader));
+        return Err(ToolExit::failed(no_such_class(reader)));
     }
     let topic = options.text("topic")?.unwrap_or_default();
     let given = reader_properties(&options)?;
@@ -177,6 +186,11 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
 /// Connects once, so that a person learns of a wrong address before typing. The producer connects only for a record.
 async fn check_connection(mut client: Client) {
     match client.brokers("listNodes").await {
+        Err(failure) if !style::is_kafka() => {
+            failures::report_as_ottla(style::reason(&failure));
+            // The main task is blocked on standard input.
+            system::end(1);
+        }
         // The client has already said why it gets no answer.
         Err(failure) if failure.code != ErrorCode::RequestTimedOut => {
             print_error(format_args!("ottla: warning: {failure}"))
@@ -222,6 +236,10 @@ async fn send_all(
         let Some(last_failure) = last_failure else {
             if let Err(failure) = sent {
                 log_lost_record(topic, record.mark, &failure);
+                // Any other reason would also apply to the next record.
+                if failure.code != ErrorCode::MessageTooLarge && !style::is_kafka() {
+                    break;
+                }
             }
             continue;
         };
@@ -329,10 +347,14 @@ fn log_lost_record(topic: &str, mark: u64, failure: &ClientError) {
         size => format!("{} bytes", size - 1),
     };
     let (key, value) = (shown(mark >> 32), shown(mark & u64::from(u32::MAX)));
-    log_error(
+    let reason = style::reason(failure);
+    failures::log(
         "org.apache.kafka.clients.producer.internals.ErrorLoggingCallback",
-        format_args!(
-            "Error when sending message to topic {topic} with key: {key}, value: {value} with error: {failure}"
+        style::wording(
+            format_args!(
+                "Error when sending message to topic {topic} with key: {key}, value: {value} with error: {reason}"
+            ),
+            format_args!("Cannot produce to {topic}: {reason}"),
         ),
     );
 }

@@ -2,24 +2,26 @@
 
 use crate::exit::ToolExit;
 use crate::group_offsets::reset::{NEW_OFFSETS, RESETTING, check_scenarios};
-use crate::group_tool::{ALL_GROUPS, GENERAL, MEMBERS, STATE, VERBOSE};
+use crate::group_tool::{ALL_GROUPS, GENERAL, GROUP, GROUPS, MEMBERS, STATE, VERBOSE, check_dry_run};
 use crate::options::Options;
-use crate::output;
-use crate::print_error;
-use crate::usage::{Usage, exactly_one, option, section};
+use crate::style::wording;
+use crate::usage::Effect::{Destructive, Offline};
+use crate::usage::{Usage, actions, option, section};
+use crate::{output, print_error};
 
 #[rustfmt::skip]
 pub const USAGE: Usage = Usage {
     name: "ottla consumer-groups",
     about: "List, describe and delete consumer groups; show lag, reset offsets",
     sections: &[
-        exactly_one("Actions", &[
+        actions(&[
             option("--list", "Print the ids of the groups"),
-            option("--describe", "Print the offsets and lag of groups, their members or their state"),
-            option("--reset-offsets", "Compute new offsets for groups that have no members"),
-            option("--delete", "Delete groups that have no members, with their offsets"),
-            option("--delete-offsets", "Delete the offsets that --group has for --topic"),
-            option("--validate-regex <REGEX>", "Check a subscription pattern; needs no broker"),
+            option("--describe", "Print the offsets and lag of groups, their members or their state").of(GROUPS),
+            option("--reset-offsets", "Compute new offsets for groups that have no members")
+                .of(GROUP.or("--all-groups")),
+            option("--delete", "Delete groups that have no members, with their offsets").of(GROUPS).effect(Destructive),
+            option("--delete-offsets", "Delete the offsets that --group has for --topic").of(GROUP).effect(Destructive),
+            option("--validate-regex <REGEX>", "Check a subscription pattern; needs no broker").effect(Offline),
         ]),
         section("Selection", &[
             option("--group <ID>", "A group; can be repeated"),
@@ -42,12 +44,10 @@ pub const USAGE: Usage = Usage {
         GENERAL,
     ],
     examples: &[
-        ("Show the lag of a group", "ottla consumer-groups --bootstrap-server localhost:9092 --describe --group shop"),
-        ("List the groups that have members",
-         "ottla consumer-groups --bootstrap-server localhost:9092 --list --state stable"),
+        ("Show the lag of a group", "ottla consumer-groups describe shop"),
+        ("List the groups that have members", "ottla consumer-groups list --state stable"),
         ("Let a stopped group read the last hour again",
-         "ottla consumer-groups --bootstrap-server localhost:9092 --reset-offsets --group shop --topic orders \
-          --by-duration PT1H --execute"),
+         "ottla consumer-groups reset-offsets shop --topic orders --by-duration PT1H --execute"),
     ],
     ..Usage::EMPTY
 };
@@ -97,6 +97,7 @@ pub fn check(options: &Options) -> Result<(), ToolExit> {
     if options.has("reset-offsets") {
         check_reset(options, scoped)?;
     }
+    check_dry_run(options)?;
     options.exclude("group", &["all-groups"])?;
     options.exclude("group", &["list"])?;
     options.exclude("topic", &["list", "describe"])?;
@@ -121,10 +122,7 @@ fn available(options: &Options) -> Result<(), ToolExit> {
     if lost.is_empty() {
         Ok(())
     } else {
-        Err(ToolExit::failed(format!(
-            "Option(s) [{}] are unavailable given other options on the command line",
-            lost.join(", ")
-        )))
+        Err(options.unavailable(&lost))
     }
 }
 
@@ -150,7 +148,10 @@ fn check_reset(options: &Options, scoped: bool) -> Result<(), ToolExit> {
         (true, true) => {
             return Err(options.usage("Option [reset-offsets] only accepts one of [execute] and [dry-run]"));
         }
-        (false, false) => print_error(NO_ACTION),
+        (false, false) => print_error(wording(
+            NO_ACTION,
+            "This is a dry run. To commit the new offsets, add --execute.",
+        )),
         _ => {}
     }
     if !scoped {

@@ -2,14 +2,15 @@
 
 use crate::consumer_groups::selected_groups;
 use crate::exit::ToolExit;
+use crate::group_offsets::delete;
 use crate::group_offsets::delete::Outcomes;
-use crate::group_offsets::{delete, error};
+use crate::group_tool::report_undeleted;
 use crate::options::Options;
 use crate::{java_exceptions, java_order, print_line};
 use ottla_client::client::Client;
 use std::collections::BTreeSet;
 
-/// Deletes the selected groups one by one. A failure is printed, but does not stop the others or change the exit code.
+/// Deletes the selected groups one by one. A failure is reported, but does not stop the others.
 pub async fn groups(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let mut deleted = Vec::new();
     let mut failed = Vec::new();
@@ -17,7 +18,7 @@ pub async fn groups(client: &mut Client, options: &Options) -> Result<(), ToolEx
     for id in selected {
         match delete::group(client, &id).await {
             Ok(()) => deleted.push(id),
-            Err(failure) => failed.push((id, failure)),
+            Err(failure) => failed.push((id, java_exceptions::exception(&failure))),
         }
     }
     java_order::sort(&mut deleted, java_order::DEFAULT_CAPACITY, |id| id);
@@ -30,11 +31,7 @@ pub async fn groups(client: &mut Client, options: &Options) -> Result<(), ToolEx
         ));
         return Ok(());
     }
-    print_line(error("Deletion of some consumer groups failed:"));
-    for (id, failure) in &failed {
-        let reason = java_exceptions::exception(failure);
-        print_line(format_args!("* Group '{id}' could not be deleted due to: {reason}"));
-    }
+    report_undeleted("consumer", &failed);
     if !deleted.is_empty() {
         print_line(format_args!(
             "\nThese consumer groups were deleted successfully: {deleted}"

@@ -4,9 +4,10 @@ use crate::consumer_groups::members::{DescribeGroupError, Group, Member};
 use crate::consumer_groups::{exception_of, failed, json, members, selected_groups, wrapped};
 use crate::exit::ToolExit;
 use crate::group_offsets::error;
+use crate::java_exceptions::{ILLEGAL_ARGUMENT, thrown};
 use crate::options::Options;
 use crate::output::Output;
-use crate::{output, print_error, print_line};
+use crate::{failures, output, print_error, print_line};
 use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::offsets::{Committed, committed};
@@ -25,7 +26,7 @@ pub async fn run(client: &mut Client, options: &Options, format: Output) -> Resu
     for id in selected_groups(client, options).await? {
         let group = members::describe(client, &id).await.map_err(|wrong| match wrong {
             DescribeGroupError::Refused(failure) => exception_of(failure),
-            DescribeGroupError::NoConsumers(text) => failed(format_args!("java.lang.IllegalArgumentException: {text}")),
+            DescribeGroupError::NoConsumers(text) => failed(thrown(ILLEGAL_ARGUMENT, text)),
         })?;
         groups.insert(id, group);
     }
@@ -62,7 +63,7 @@ pub async fn run(client: &mut Client, options: &Options, format: Output) -> Resu
 fn is_alive(group: &Group) -> bool {
     let id = &group.id;
     match group.state.as_str() {
-        "Dead" => print_line(error(format_args!("Consumer group '{id}' does not exist."))),
+        "Dead" => failures::report_openly(error(format_args!("Consumer group '{id}' does not exist."))),
         "Empty" => print_error(format_args!("\nConsumer group '{id}' has no active members.")),
         "Stable" => {}
         _ => print_error(format_args!("\nWarning: Consumer group '{id}' is rebalancing.")),

@@ -1,7 +1,7 @@
 //! `kafka-consumer-groups`: lists, describes, resets and deletes consumer groups.
 //!
-//! `arguments.rs` checks the options, and `run` passes each action to the file of that name. Most errors after that
-//! check go to standard output and leave the exit code at 0, as in Kafka's tool.
+//! `arguments.rs` checks the options, and `run` passes each action to the file of that name. In Kafka's style, most
+//! errors after that check go to standard output and leave the exit code at 0.
 
 mod arguments;
 mod delete;
@@ -13,12 +13,12 @@ mod reset;
 pub use crate::consumer_groups::arguments::USAGE;
 use crate::consumer_groups::members::DescribeGroupError;
 use crate::exit::ToolExit;
-use crate::group_offsets::{OffsetsError, error};
-use crate::group_tool::connect;
+use crate::group_offsets::OffsetsError;
+use crate::group_tool::{command_failed, connect};
 use crate::groups::type_of;
 use crate::options::Options;
 use crate::output::Output;
-use crate::{java_exceptions, java_order, output, print_line};
+use crate::{failures, java_exceptions, java_order, output, print_line};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_decisions::group::consumer::Pattern;
@@ -51,13 +51,15 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
 async fn act(options: &Options, format: Output) -> Result<(), ToolExit> {
     // `--validate-regex` needs no cluster. The pattern is compiled here.
     if let Some(regex) = options.text("validate-regex")? {
-        print_line(match Pattern::compile(regex) {
-            Ok(_) => format!("The regular expression `{regex}` is valid."),
-            Err(fault) => format!("The regular expression `{regex}` is invalid: {fault}."),
-        });
+        match Pattern::compile(regex) {
+            Ok(_) => print_line(format_args!("The regular expression `{regex}` is valid.")),
+            Err(fault) => {
+                failures::report_openly(format_args!("The regular expression `{regex}` is invalid: {fault}."))
+            }
+        }
         return Ok(());
     }
-    let mut client = connect(options, failed)?;
+    let mut client = connect(options, failed).await?;
     let timeout = options.parsed("timeout").map_err(|ended| failed(ended.into_text()))?;
     client.set_timeout(Duration::from_millis(timeout.unwrap_or(30_000)));
     if options.has("list") {
@@ -82,11 +84,8 @@ pub(crate) async fn exists(client: &mut Client, id: &str) -> Result<bool, Client
     }
 }
 
-/// Ends the tool with an error on standard output, and with the exit code 0.
 fn failed(reason: impl std::fmt::Display) -> ToolExit {
-    ToolExit::told(error(format_args!(
-        "Executing consumer group command failed due to {reason}"
-    )))
+    ToolExit::failed_with_success(command_failed("consumer", reason))
 }
 
 fn ended(error: OffsetsError) -> ToolExit {

@@ -8,9 +8,10 @@ use crate::consumer_groups::{ended, failed, json, members, selected_groups, wrap
 use crate::exit::ToolExit;
 use crate::group_offsets::error;
 use crate::group_offsets::reset::{NumberOptions, Offsets, check, exported, partitions_of, show, target};
+use crate::java_exceptions::{EXECUTION, ILLEGAL_ARGUMENT, thrown};
 use crate::options::Options;
 use crate::output::Output;
-use crate::{java_order, output, print_line, progress, streams_groups};
+use crate::{failures, java_order, output, print_line, progress, streams_groups, style};
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{Client, offsets};
 use ottla_types::ErrorCode;
@@ -41,7 +42,7 @@ pub async fn run(client: &mut Client, options: &Options, format: Output) -> Resu
                 has_streams_group |= matches!(rejection, Rejection::StreamsGroup);
                 let refusal = rejection.message(&id);
                 match format {
-                    Output::Text => print_line(refusal),
+                    Output::Text => failures::report_openly(refusal),
                     Output::Json => errors.push(refusal),
                 }
                 Offsets::new()
@@ -62,7 +63,7 @@ pub async fn run(client: &mut Client, options: &Options, format: Output) -> Resu
         show(&reset)
     }
     if !errors.is_empty() {
-        Err(ToolExit::failed(errors.concat()))
+        Err(ToolExit::failed(errors.join(&style::wording("", "\n"))))
     } else if has_streams_group {
         Err(ToolExit::with(1))
     } else {
@@ -85,7 +86,8 @@ impl Rejection {
                 "Assignments can only be reset if the group '{id}' is inactive, but the current state is {state}."
             ),
             Rejection::StreamsGroup => {
-                format!("Group '{id}' is a streams group. Use kafka-streams-groups.sh to reset its offsets.")
+                let tool = style::wording("kafka-streams-groups.sh", "`ottla streams-groups`");
+                format!("Group '{id}' is a streams group. Use {tool} to reset its offsets.")
             }
         })
     }
@@ -111,7 +113,9 @@ async fn reset_group(
     let offsets = target(client, options, id, partitions, numbers).await.map_err(ended)?;
     if options.has("execute") {
         step("committing", offsets.len());
-        offsets::commit(client, id, &offsets).await.map_err(failed)?;
+        offsets::commit(client, id, &offsets)
+            .await
+            .map_err(|failure| failed(style::reason(&failure)))?;
     }
     Ok(Ok(offsets))
 }
@@ -122,10 +126,7 @@ async fn state(client: &mut Client, id: &str) -> Result<Option<String>, ToolExit
         Ok(group) => Ok(Some(group.state)),
         Err(DescribeGroupError::Refused(failure)) if failure.code == ErrorCode::GroupIdNotFound => Ok(None),
         Err(DescribeGroupError::Refused(failure)) => Err(wrapped(failure)),
-        Err(DescribeGroupError::NoConsumers(text)) => {
-            let cause = "java.util.concurrent.ExecutionException: java.lang.IllegalArgumentException";
-            Err(failed(format_args!("{cause}: {text}")))
-        }
+        Err(DescribeGroupError::NoConsumers(text)) => Err(failed(thrown(EXECUTION, thrown(ILLEGAL_ARGUMENT, text)))),
     }
 }
 

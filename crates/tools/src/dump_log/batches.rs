@@ -7,6 +7,7 @@ use crate::declared::MessageDeclaration;
 use crate::dump_log::decoder::Decoder;
 use crate::dump_log::{Output, Problem};
 use crate::exit::ToolExit;
+use crate::java_exceptions::not_a_number;
 use bytes::Bytes;
 use ottla_decisions::raft::snapshot::SnapshotId;
 use ottla_disk::storage::folder;
@@ -19,6 +20,9 @@ use ottla_types::Offset;
 use std::fmt::Write as _;
 use std::fs::File;
 use std::path::Path;
+
+/// The beginning of the headline for gaps between offsets.
+pub const GAPS: &str = "Non-consecutive offsets";
 
 /// Maximum size of a batch, compressed or not.
 const MAX_BYTES: usize = 256 << 20;
@@ -51,7 +55,7 @@ pub(super) fn dump(path: &Path, name: &str, wanted: &DumpOptions, output: &mut O
         (None, None) if name == "bootstrap.checkpoint" => output.line("KRaft bootstrap snapshot")?,
         (None, None) => {
             let text = name.split('.').next().unwrap_or_default();
-            return Err(Problem::corrupt(format!("For input string: \"{text}\"")));
+            return Err(Problem::corrupt(not_a_number(text)));
         }
     }
     let file = File::open(path)?;
@@ -185,7 +189,7 @@ fn print_records(
         if record.offset != *last_offset + 1 {
             let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
             output.remember(
-                format!("Non-consecutive offsets in {}", path.display()),
+                format!("{GAPS} in {}", path.display()),
                 format!("  {last_offset} is followed by {}", record.offset),
             );
         }

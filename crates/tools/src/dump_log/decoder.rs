@@ -5,7 +5,9 @@ use crate::dump_log::remote_log;
 use crate::exit::ToolExit;
 use crate::internal;
 use crate::internal::Internal;
+use crate::java_exceptions::no_such_class;
 use crate::options::Options;
+use crate::style::decoration;
 use bytes::Bytes;
 use ottla_messages::consumer_protocol_assignment::ConsumerProtocolAssignment;
 use ottla_messages::group_metadata_value::GroupMetadataValue;
@@ -100,7 +102,11 @@ impl Plain {
             None | Some("StringDecoder") => Ok(Plain::String),
             Some("IntegerDecoder") => Ok(Plain::Integer),
             Some("LongDecoder") => Ok(Plain::Long),
-            Some(unknown) => Err(ToolExit::failed(format!("Failed to load decoder class\n{unknown}"))),
+            Some(unknown) => Err(ToolExit::failed(format!(
+                "{}{}",
+                decoration("Failed to load decoder class\n"),
+                no_such_class(unknown)
+            ))),
         }
     }
 

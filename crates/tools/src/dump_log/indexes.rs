@@ -6,6 +6,7 @@
 
 use crate::dump_log::batches::header_at;
 use crate::dump_log::{Output, Problem};
+use crate::java_exceptions::not_a_number;
 use ottla_disk::storage::{folder, producer_snapshot};
 use ottla_records::BatchHeader;
 use ottla_records::header::LOG_OVERHEAD;
@@ -65,7 +66,7 @@ fn beside(path: &Path, suffix: &str) -> Result<(Offset, PathBuf), Problem> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let (offset, _) = folder::parse_file_name(&name).ok_or_else(|| {
         let text = name.split('.').next().unwrap_or_default();
-        Problem::corrupt(format!("For input string: \"{text}\""))
+        Problem::corrupt(not_a_number(text))
     })?;
     Ok((offset, path.with_file_name(folder::file_name(offset, suffix))))
 }
@@ -303,7 +304,7 @@ pub(super) fn dump_producers(path: &Path, output: &mut Output) -> Result<(), Pro
         .read_to_end(&mut bytes)?;
     let Some(entries) = producer_snapshot::decode(&bytes) else {
         let _ = std::io::Write::flush(&mut output.lines);
-        crate::print_error(format_args!("Snapshot {} is corrupt", path.display()));
+        crate::failures::report(format_args!("Snapshot {} is corrupt", path.display()));
         return Ok(());
     };
     for entry in entries {

@@ -12,7 +12,8 @@ use crate::dump_log::batches::DumpOptions;
 use crate::dump_log::decoder::Decoder;
 use crate::exit::ToolExit;
 use crate::options::Options;
-use crate::usage::{HELP, Usage, VERSION, option, section};
+use crate::usage::{HELP, Usage, VERSION, option, section, subject};
+use crate::{failures, java_exceptions};
 use std::fmt::Display;
 use std::io;
 use std::io::{BufWriter, Write};
@@ -22,6 +23,7 @@ use std::path::Path;
 pub const USAGE: Usage = Usage {
     name: "ottla dump-log",
     about: "Print the contents of log segments, indexes and snapshots. Needs no broker",
+    subject: Some(subject("<FILE,...>", "--files")),
     sections: &[
         section("Options", &[
             option("--files <FILE,...>",
@@ -47,9 +49,9 @@ pub const USAGE: Usage = Usage {
         ]),
     ],
     examples: &[
-        ("Print the records of a segment", "ottla dump-log --files orders-0/00000000000000000000.log --print-data-log"),
+        ("Print the records of a segment", "ottla dump-log orders-0/00000000000000000000.log --print-data-log"),
         ("Read the metadata log",
-         "ottla dump-log --files __cluster_metadata-0/00000000000000000000.log --cluster-metadata-decoder"),
+         "ottla dump-log __cluster_metadata-0/00000000000000000000.log --cluster-metadata-decoder"),
     ],
     ..Usage::EMPTY
 };
@@ -93,7 +95,7 @@ impl Output {
 }
 
 /// Dumps the files in the order of `--files`, and stops at the first that cannot be read. Mismatches between an index
-/// and its segment are printed at the end, and do not change the exit code.
+/// and its segment are printed at the end.
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse(&USAGE, &arguments)?;
     options.help_or_version()?;
@@ -111,6 +113,14 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     for (headline, lines) in &output.mismatches {
         crate::print_error(headline);
         lines.iter().for_each(crate::print_error);
+    }
+    // Compaction leaves gaps between offsets.
+    if output
+        .mismatches
+        .iter()
+        .any(|(headline, _)| !headline.starts_with(batches::GAPS))
+    {
+        failures::report_as_ottla("An index does not match its segment.");
     }
     Ok(())
 }
@@ -144,13 +154,15 @@ fn dump(file: &Path, options: &Options, output: &mut Output) -> Result<(), ToolE
         _ => {
             // Flush first, so that standard output and standard error appear in the right order.
             let _ = output.lines.flush();
-            crate::print_error(format_args!("Ignoring unknown file {}", file.display()));
+            failures::report(format_args!("Ignoring unknown file {}", file.display()));
             Ok(())
         }
     };
     done.map_err(|problem| match problem {
         Problem::Ended(ended) => ended,
-        Problem::File(error) if error.kind() == io::ErrorKind::NotFound => ToolExit::failed(file.display().to_string()),
+        Problem::File(error) if error.kind() == io::ErrorKind::NotFound => {
+            ToolExit::failed(java_exceptions::no_such_file(file.display()))
+        }
         Problem::File(error) => ToolExit::failed(format!("{}: {error}", file.display())),
     })
 }

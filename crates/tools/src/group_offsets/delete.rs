@@ -5,7 +5,7 @@ use crate::group_offsets::error;
 use crate::group_offsets::reset::named_partitions;
 use crate::options::Options;
 use crate::table::widest;
-use crate::{java_exceptions, print_line};
+use crate::{failures, java_exceptions, print_line, style};
 use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::ClientError;
@@ -34,6 +34,9 @@ pub type Outcomes = BTreeMap<(String, Option<i32>), Result<(), ClientError>>;
 /// Deletes a group's committed offsets, and prints the result for each partition, together with the earlier `outcomes`.
 pub async fn offsets(client: &mut Client, group: &str, partitions: &BTreeSet<TopicPartition>, mut outcomes: Outcomes) {
     let refused = delete_offsets(client, group, partitions, &mut outcomes).await;
+    if !style::is_kafka() && (refused.is_some() || outcomes.values().any(Result::is_err)) {
+        return report_failures(group, refused, outcomes);
+    }
     // The first line sums up the first error. The table below it has the result for each partition.
     print_line(match refused.map(|failure| failure.code) {
         None => format!("Request succeeded for deleting offsets from group {group}."),
@@ -51,6 +54,35 @@ pub async fn offsets(client: &mut Client, group: &str, partitions: &BTreeSet<Top
         Some(code) => error(format_args!("Encountered some unknown error: {}", code.name())),
     });
     show(&outcomes);
+}
+
+/// Reports each reason once with its partitions, and leaves only the deleted offsets in the table.
+fn report_failures(group: &str, refused: Option<ClientError>, mut outcomes: Outcomes) {
+    let mut by_reason: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for ((topic, index), outcome) in &outcomes {
+        if let Err(failure) = outcome {
+            let name = index.map_or_else(|| topic.clone(), |index| format!("{topic}-{index}"));
+            by_reason.entry(style::reason(failure)).or_default().push(name);
+        }
+    }
+    if let Some(failure) = refused
+        && by_reason.is_empty()
+    {
+        by_reason.insert(style::reason(&failure), vec!["any partition".to_owned()]);
+    }
+    for (reason, names) in by_reason {
+        report_undeleted_offsets(group, &names.join(", "), &reason);
+    }
+    outcomes.retain(|_, outcome| outcome.is_ok());
+    if !outcomes.is_empty() {
+        show(&outcomes);
+    }
+}
+
+pub fn report_undeleted_offsets(group: &str, partitions: &str, reason: &str) {
+    failures::report_as_ottla(format_args!(
+        "Cannot delete the offsets of group '{group}' for {partitions}: {reason}"
+    ));
 }
 
 fn show(outcomes: &Outcomes) {

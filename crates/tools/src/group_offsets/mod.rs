@@ -5,7 +5,7 @@ pub mod reset;
 mod time;
 
 use crate::exit::ToolExit;
-use crate::java_exceptions;
+use crate::{java_exceptions, style};
 use ottla_client::client::failure::ClientError;
 use std::fmt::Display;
 
@@ -35,7 +35,7 @@ impl From<ToolExit> for OffsetsError {
 
 /// Formats an error that does not end the tool.
 pub fn error(text: impl Display) -> String {
-    format!("\nError: {text}")
+    format!("{}{text}", style::decoration("\nError: "))
 }
 
 fn failed(reason: impl Display) -> OffsetsError {

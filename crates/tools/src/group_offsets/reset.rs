@@ -2,11 +2,13 @@
 
 use crate::exit::ToolExit;
 use crate::group_offsets::{OffsetsError, error, failed, time, wrapped};
+use crate::java_exceptions::thrown;
 use crate::options::Options;
 use crate::output::Output;
 use crate::table::widest;
+use crate::usage::Effect::Destructive;
 use crate::usage::{OptionDeclaration, Section, at_most_one, option, section};
-use crate::{java_order, output, print_error, print_line, text_of};
+use crate::{failures, java_order, output, print_error, print_line, style, text_of};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{EARLIEST, LATEST, Leaders, TopicPartition};
 use ottla_client::client::{Client, offsets};
@@ -29,7 +31,7 @@ pub const FROM_FILE: OptionDeclaration = option(
     "The offsets in a file from --export; needs no topics",
 );
 pub const DRY_RUN: OptionDeclaration = option("--dry-run", "Only print the new offsets");
-pub const EXECUTE: OptionDeclaration = option("--execute", "Commit the new offsets");
+pub const EXECUTE: OptionDeclaration = option("--execute", "Commit the new offsets").effect(Destructive);
 pub const EXPORT: OptionDeclaration = option("--export", "Print them as CSV, for --from-file");
 
 pub const RESETTING: Section = section("Resetting", &[DRY_RUN, EXECUTE, EXPORT]);
@@ -109,7 +111,10 @@ pub async fn partitions_of(
     for topic in named {
         partitions.extend(named_partitions(options, topic)?);
     }
-    let leaders = client.leaders(&whole.into_iter().collect()).await.map_err(failed)?;
+    let leaders = client
+        .leaders(&whole.into_iter().collect())
+        .await
+        .map_err(|failure| failed(style::reason(&failure)))?;
     partitions.extend(leaders.into_keys());
     Ok(partitions)
 }
@@ -181,7 +186,7 @@ pub async fn target(
         return within_logs(client, shifted.collect::<Result<_, _>>()?).await;
     }
     if let Some(date) = options.text("to-datetime")? {
-        let date = time::date(date).map_err(|reason| failed(format_args!("java.text.ParseException: {reason}")))?;
+        let date = time::date(date).map_err(|reason| failed(thrown("java.text.ParseException", reason)))?;
         return at_time(client, options, &all(date)).await;
     }
     if let Some(duration) = options.text("by-duration")? {
@@ -194,7 +199,7 @@ pub async fn target(
             Some(offsets) => Ok(offsets),
             None if is_json(options) => Err(failed(format_args!("No reset plan for group {id} found"))),
             None => {
-                print_line(error(format_args!("No reset plan for group {id} found")));
+                failures::report_openly(error(format_args!("No reset plan for group {id} found")));
                 Ok(Offsets::new())
             }
         };
@@ -286,7 +291,7 @@ pub async fn from_file(
     id: &str,
     file: &str,
 ) -> Result<Option<Offsets>, OffsetsError> {
-    let text = text_of(file).map_err(|ended| failed(format_args!("java.io.IOException: {}", ended.into_text())))?;
+    let text = text_of(file).map_err(|ended| failed(thrown("java.io.IOException", ended.into_text())))?;
     let alone = options.texts("group").len() == 1;
     let mut planned: Option<Offsets> = None;
     // `--export` ends with an empty line.

@@ -7,7 +7,7 @@ use crate::balance::parse_size;
 use crate::exit::ToolExit;
 use crate::own_options::{connection, flag, option, text};
 use crate::usage::{Example, examples};
-use crate::{Bootstrap, connect, print_error, print_line, properties, run_to_end, schemas};
+use crate::{Bootstrap, connect, print_error, print_line, properties, run_to_end, schemas, target_cluster};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use ottla_client::client::partitions::TopicPartition;
@@ -285,6 +285,7 @@ fn serve_metrics(options: &ArgMatches, mirror: &Mirror) -> Result<Tasks<()>, Too
 
 async fn promote(options: &ArgMatches, target: Client, settings: Arc<Settings>) -> Result<(), ToolExit> {
     let mut target = Leaders::new(target);
+    target_cluster::announce(&mut target.client).await?;
     let source = || client(options, "from", "from-config");
     if options.get_flag("force") {
         let source = options.contains_id("from").then(source).transpose()?;

@@ -17,8 +17,8 @@ use crate::producer_perf_test::random::JavaRandom;
 use crate::producer_perf_test::stats::Stats;
 use crate::throttle::Throttle;
 use crate::usage::Number::{Double, Integer, Long};
-use crate::usage::{BOOTSTRAP_SERVER, COMMAND_CONFIG, SHORT_HELP, Usage, exactly_one, option, section};
-use crate::{print_error, print_line, properties};
+use crate::usage::{BOOTSTRAP_SERVER, COMMAND_CONFIG, SHORT_HELP, TOPIC, Usage, exactly_one, option, section};
+use crate::{failures, print_line, properties, style};
 use ottla_client::client::producer::settings::ProducerSettings;
 use ottla_client::client::producer::{Delivery, Outgoing, Producer};
 use ottla_config::Properties;
@@ -31,6 +31,7 @@ use std::sync::Arc;
 pub const USAGE: Usage = Usage {
     name: "ottla producer-perf-test",
     about: "Measure producer throughput and latency",
+    subject: Some(TOPIC),
     sections: &[
         section("Load", &[
             option("--topic <NAME>", "The topic to write to").required(),
@@ -70,11 +71,10 @@ pub const USAGE: Usage = Usage {
     ],
     examples: &[
         ("Find the highest throughput",
-         "ottla producer-perf-test --bootstrap-server localhost:9092 --topic test --num-records 1000000 \
-          --record-size 1000 --throughput -1"),
+         "ottla producer-perf-test test --num-records 1000000 --record-size 1000 --throughput -1"),
         ("Measure the latency at a fixed rate",
-         "ottla producer-perf-test --bootstrap-server localhost:9092 --topic test --num-records 60000 --record-size \
-          100 --throughput 1000 --command-property linger.ms=0 acks=all"),
+         "ottla producer-perf-test test --num-records 60000 --record-size 100 --throughput 1000 --command-property \
+          linger.ms=0 acks=all"),
     ],
     ..Usage::EMPTY
 };
@@ -138,7 +138,10 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
             mark: mark(now - began, value.len(), warmup > 0 && number >= warmup),
         };
         if let Err(failure) = producer.send(&record).await {
-            print_error(exception(&failure));
+            if !style::is_kafka() {
+                return Err(failure.into());
+            }
+            failures::report(exception(&failure));
         }
         if is_transactional && now - *transaction.get_or_insert(now) >= duration {
             producer.commit().await?;
@@ -172,7 +175,7 @@ fn mark(time: i64, bytes: usize, is_steady: bool) -> u64 {
 /// Adds the records of a delivered batch to the statistics. Records that failed are printed and not counted.
 fn record(measured: &Mutex<Measured>, began: i64, delivery: &Delivery<'_>) {
     if let Err(failure) = &delivery.outcome {
-        delivery.marks.iter().for_each(|_| print_error(exception(failure)));
+        delivery.marks.iter().for_each(|_| failures::report(exception(failure)));
         return;
     }
     let now = system::date();

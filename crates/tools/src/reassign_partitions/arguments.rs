@@ -2,18 +2,19 @@
 
 use crate::exit::ToolExit;
 use crate::options::Options;
-use crate::usage::{COMMAND_CONFIG, HELP, Usage, VERSION, exactly_one, option, section};
+use crate::usage::Effect::Destructive;
+use crate::usage::{COMMAND_CONFIG, HELP, Subject, Usage, VERSION, actions, exactly_one, option, section, subject};
 
 #[rustfmt::skip]
 pub const USAGE: Usage = Usage {
     name: "ottla reassign-partitions",
     about: "Move replicas between brokers or log directories",
     sections: &[
-        exactly_one("Actions", &[
+        actions(&[
             option("--generate", "Print the current assignment and a new plan; changes nothing"),
-            option("--execute", "Start the moves of a plan"),
-            option("--verify", "Check whether a plan is complete and, if so, remove its throttles"),
-            option("--cancel", "Stop the moves of a plan, and remove its throttles"),
+            option("--execute", "Start the moves of a plan").of(PLAN).effect(Destructive),
+            option("--verify", "Check whether a plan is complete and, if so, remove its throttles").of(PLAN),
+            option("--cancel", "Stop the moves of a plan, and remove its throttles").of(PLAN).effect(Destructive),
             option("--list", "Print the moves that are running"),
         ]),
         section("Generating", &[
@@ -40,15 +41,15 @@ pub const USAGE: Usage = Usage {
     ],
     examples: &[
         ("Make a plan that puts topics on brokers 1 to 3",
-         "ottla reassign-partitions --bootstrap-server localhost:9092 --generate --topics-to-move-json-file \
-          topics.json --broker-list 1,2,3"),
+         "ottla reassign-partitions generate --topics-to-move-json-file topics.json --broker-list 1,2,3"),
         ("Execute the plan at 50 MB/s, and wait for it to finish",
-         "ottla reassign-partitions --bootstrap-server localhost:9092 --execute --reassignment-json-file plan.json \
-          --throttle 50000000 --wait"),
-        ("See what is moving", "ottla reassign-partitions --bootstrap-server localhost:9092 --list"),
+         "ottla reassign-partitions execute plan.json --throttle 50000000 --wait"),
+        ("See what is moving", "ottla reassign-partitions list"),
     ],
     ..Usage::EMPTY
 };
+
+const PLAN: Subject = subject("<FILE>", "--reassignment-json-file");
 
 /// Each action with the options that it requires, and others that it allows.
 const ACTIONS: [(&str, &[&str], &[&str]); 5] = [

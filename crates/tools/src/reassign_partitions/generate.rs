@@ -1,5 +1,6 @@
 //! `kafka-reassign-partitions --generate`: proposes a reassignment.
 
+use crate::java_exceptions::not_a_number;
 use crate::options::Options;
 use crate::print_line;
 use crate::reassign_partitions::plan::{Assignment, Dirs};
@@ -16,7 +17,7 @@ use std::collections::BTreeMap;
 /// changed in the cluster.
 pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(), ReassignmentError> {
     let list = options.text("broker-list")?.unwrap_or_default();
-    let number = |id: &str| id.parse().map_err(|_| format!("For input string: \"{id}\""));
+    let number = |id: &str| id.parse().map_err(|_| not_a_number(id));
     let wanted: Vec<NodeId> = list
         .trim_end_matches(',')
         .split(',')

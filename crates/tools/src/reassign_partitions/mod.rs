@@ -20,7 +20,7 @@ use crate::exit::ToolExit;
 use crate::options::Options;
 pub use crate::reassign_partitions::arguments::USAGE;
 use crate::reassign_partitions::plan::ReassignmentPlan;
-use crate::{Bootstrap, connect, java_exceptions, print_line, text_of};
+use crate::{Bootstrap, admin_at, java_exceptions, print_line, style, text_of};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
@@ -60,13 +60,13 @@ impl From<String> for ReassignmentError {
     }
 }
 
-/// Runs the action. Errors after the check of the options go to standard output, with the exit code 1.
+/// Runs the action. Kafka's tool prints errors after the check of the options to standard output.
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse(&USAGE, &arguments)?;
     arguments::check(&options)?;
     act(&options).await.map_err(|wrong| match wrong {
         ReassignmentError::Told(text) => ToolExit::failed_openly(text),
-        ReassignmentError::Error(text) => ToolExit::failed_openly(format!("Error: {text}")),
+        ReassignmentError::Error(text) => ToolExit::failed_openly(style::decoration("Error: ").to_owned() + &text),
     })
 }
 
@@ -75,7 +75,7 @@ async fn act(options: &Options) -> Result<(), ReassignmentError> {
         Some(controllers) => Bootstrap::Controllers(controllers),
         None => Bootstrap::Brokers(options.text("bootstrap-server")?.unwrap_or_default()),
     };
-    let mut client = connect(&bootstrap, options.text("command-config")?)?;
+    let mut client = admin_at(&bootstrap, options.text("command-config")?).await?;
     if options.has("list") {
         print_line(moves::listed(&mut client).await?);
         copied::show_once(&mut client, None).await;

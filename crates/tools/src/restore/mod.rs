@@ -33,10 +33,9 @@ use tokio::time::timeout;
 
 #[rustfmt::skip]
 const EXAMPLES: &[Example] = &[
-    ("Restore a topic from a bucket",
-     "ottla restore --bootstrap-server localhost:9092 --from s3://tier/production --topic orders"),
+    ("Restore a topic from a bucket", "ottla restore --from s3://tier/production --topic orders"),
     ("Restore it from a directory, under a new name",
-     "ottla restore --bootstrap-server localhost:9092 --from file:///mnt/tier --topic orders --new-name orders-old"),
+     "ottla restore --from file:///mnt/tier --topic orders --new-name orders-old"),
 ];
 
 pub const NAME: &str = "restore";

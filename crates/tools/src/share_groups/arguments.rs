@@ -5,23 +5,24 @@ use crate::group_offsets::reset::{
     DRY_RUN, EXECUTE, EXPORT, FROM_FILE, TO_CURRENT, TO_DATETIME, TO_EARLIEST, TO_LATEST, TO_OFFSET,
 };
 use crate::group_tool::{
-    ACTIONS, ALL_GROUPS, GENERAL, MEMBERS, STATE, VERBOSE, check_available, check_describe, check_reset_mode, count,
-    refuse_if,
+    ACTIONS, ALL_GROUPS, GENERAL, GROUP, GROUPS, MEMBERS, STATE, VERBOSE, check_available, check_describe,
+    check_dry_run, check_reset_mode, count, refuse_if,
 };
 use crate::options::Options;
-use crate::usage::{Usage, at_most_one, exactly_one, option, section};
+use crate::usage::Effect::Destructive;
+use crate::usage::{Usage, actions, at_most_one, option, section};
 
 #[rustfmt::skip]
 pub const USAGE: Usage = Usage {
     name: "ottla share-groups",
     about: "List, describe and delete share groups; reset offsets",
     sections: &[
-        exactly_one("Actions", &[
+        actions(&[
             option("--list", "Print the ids of the groups"),
-            option("--describe", "Print the start offsets and lag of groups, their members or their state"),
-            option("--reset-offsets", "Compute new start offsets for one --group that has no members"),
-            option("--delete", "Delete groups that have no members"),
-            option("--delete-offsets", "Delete the offsets that --group has for --topic"),
+            option("--describe", "Print the start offsets and lag of groups, their members or their state").of(GROUPS),
+            option("--reset-offsets", "Compute new start offsets for one --group that has no members").of(GROUP),
+            option("--delete", "Delete groups that have no members").of(GROUPS).effect(Destructive),
+            option("--delete-offsets", "Delete the offsets that --group has for --topic").of(GROUP).effect(Destructive),
         ]),
         section("Selection", &[
             option("--group <ID>", "A group; can be repeated to describe or delete"),
@@ -47,11 +48,10 @@ pub const USAGE: Usage = Usage {
         GENERAL,
     ],
     examples: &[
-        ("List the groups with their states", "ottla share-groups --bootstrap-server localhost:9092 --list --state"),
-        ("Show the lag of a group", "ottla share-groups --bootstrap-server localhost:9092 --describe --group workers"),
+        ("List the groups with their states", "ottla share-groups list --state"),
+        ("Show the lag of a group", "ottla share-groups describe workers"),
         ("Deliver all records again to a stopped group",
-         "ottla share-groups --bootstrap-server localhost:9092 --reset-offsets --group workers --topic jobs \
-          --to-earliest --execute"),
+         "ottla share-groups reset-offsets workers --topic jobs --to-earliest --execute"),
     ],
     ..Usage::EMPTY
 };
@@ -76,6 +76,7 @@ pub fn check(options: &Options) -> Result<(), ToolExit> {
     if options.has("reset-offsets") {
         check_reset(options)?;
     }
+    check_dry_run(options)?;
     options.exclude("group", &["all-groups", "list"])?;
     options.exclude("topic", &["list", "describe"])?;
     let message =

@@ -5,12 +5,13 @@ use crate::group_offsets::reset::{
     NumberOptions, Offsets, check, exported, from_file, partitions_of, show, target, to_current,
 };
 use crate::group_offsets::{OffsetsError, delete, error};
-use crate::group_tool::{count, quoted};
+use crate::group_tool::{count, quoted, report_undeleted};
+use crate::java_exceptions::{ILLEGAL_ARGUMENT, thrown};
 use crate::options::Options;
 use crate::share_groups::arguments::ADDED_SCENARIOS;
 use crate::share_groups::{TOOL, described, failed, start_offsets};
 use crate::table::widest;
-use crate::{java_exceptions, java_order, print_line};
+use crate::{failures, java_exceptions, java_order, print_line, style};
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::offsets::check_altered;
@@ -29,22 +30,21 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Deletes the selected groups one by one. A failure is printed, but does not stop the others.
 pub async fn delete_groups(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let listed = TOOL.groups(client).await?;
-    let (mut deleted, mut failures) = (Vec::new(), Vec::new());
+    let (mut deleted, mut undeleted) = (Vec::new(), Vec::new());
     for id in TOOL.distinct_selected_groups(client, options).await? {
         match delete_group(client, &id, &listed).await {
             Ok(()) => deleted.push(id),
-            Err(reason) => failures.push(format!("* Group '{id}' could not be deleted due to: {reason}")),
+            Err(reason) => undeleted.push((id, reason)),
         }
     }
     let names = quoted(deleted.iter());
-    if failures.is_empty() {
+    if undeleted.is_empty() {
         print_line(format_args!(
             "Deletion of requested share groups ({names}) was successful."
         ));
         return Ok(());
     }
-    print_line(error("Deletion of some share groups failed:"));
-    failures.iter().for_each(print_line);
+    report_undeleted("share", &undeleted);
     if !deleted.is_empty() {
         print_line(format_args!("\nThese share groups were deleted successfully: {names}"));
     }
@@ -55,12 +55,13 @@ pub async fn delete_groups(client: &mut Client, options: &Options) -> Result<(),
 async fn delete_group(client: &mut Client, id: &str, listed: &[ListedGroup]) -> Result<(), String> {
     // DeleteGroups would delete a group of any type.
     match listed.iter().find(|group| group.group_id == id) {
-        None => Err(format!(
-            "java.lang.IllegalArgumentException: Group '{id}' is not a share group."
+        None => Err(thrown(
+            ILLEGAL_ARGUMENT,
+            format_args!("Group '{id}' is not a share group."),
         )),
         Some(group) if group.group_state != "Empty" => {
             let class = java_exceptions::class(ErrorCode::NonEmptyGroup);
-            Err(format!("{class}: Share group '{id}' is not EMPTY."))
+            Err(thrown(&class, format_args!("Share group '{id}' is not EMPTY.")))
         }
         Some(_) => delete::group(client, id)
             .await
@@ -77,7 +78,7 @@ pub async fn reset_offsets(client: &mut Client, options: &Options) -> Result<(),
             return Err(ToolExit::failed(format!("Share group '{id}' is not empty.")));
         }
         Err(failure) if failure.code != ErrorCode::GroupIdNotFound => {
-            return Err(ToolExit::failed(failure.to_string()));
+            return Err(failure.into());
         }
         _ => {}
     }
@@ -118,7 +119,7 @@ async fn new_offsets(
     if let Some(file) = options.text("from-file")? {
         let planned = from_file(client, options, id, file).await.map_err(ended)?;
         if planned.is_none() {
-            print_line(error(format_args!("No reset plan for group {id} found.")));
+            failures::report_openly(error(format_args!("No reset plan for group {id} found.")));
         }
         Ok(planned.unwrap_or_default())
     } else if options.has("to-current") {
@@ -136,7 +137,7 @@ fn ended(error: OffsetsError) -> ToolExit {
 }
 
 fn refused(failure: ClientError) -> ToolExit {
-    failed(failure.to_string())
+    failed(style::reason(&failure))
 }
 
 /// Stores start offsets. The error names the partitions that were refused.
@@ -158,7 +159,7 @@ async fn alter(client: &mut Client, id: &str, offsets: &Offsets) -> Result<(), C
 /// Deletes a group's state of whole topics, and prints the result for each.
 pub async fn delete_offsets(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let id = options.text("group")?.unwrap_or_default();
-    let topics: BTreeSet<&str> = options.texts("topic").into_iter().collect();
+    let mut topics: BTreeSet<&str> = options.texts("topic").into_iter().collect();
     let answer = delete_topics(client, id, &topics).await;
     let outcome = |topic: &str| {
         let results = &answer.as_ref().map_err(ClientError::clone)?.responses;
@@ -167,6 +168,16 @@ pub async fn delete_offsets(client: &mut Client, options: &Options) -> Result<()
         let result = result.ok_or_else(|| ClientError::new(ErrorCode::UnknownServerError, missing()))?;
         ClientError::check(result.error_code, result.error_message.as_deref())
     };
+    if !style::is_kafka() {
+        // The failures go to standard error instead of into the table.
+        topics.retain(|topic| {
+            let report = |failure: &ClientError| delete::report_undeleted_offsets(id, topic, &style::reason(failure));
+            outcome(topic).inspect_err(report).is_ok()
+        });
+        if topics.is_empty() {
+            return Ok(());
+        }
+    }
     if let Some(failure) = topics.iter().find_map(|topic| outcome(topic).err()) {
         match failure.code {
             ErrorCode::InvalidGroupId

@@ -1,14 +1,13 @@
 //! `kafka-share-groups`: lists, describes, resets and deletes share groups (KIP-932).
 //!
-//! As in `kafka-consumer-groups`, most errors are printed to standard output, and the exit code stays 0.
+//! In Kafka's style, most errors are printed to standard output, and the exit code stays 0.
 
 mod arguments;
 mod changes;
 mod describe;
 
 use crate::exit::ToolExit;
-use crate::group_offsets::error;
-use crate::group_tool::GroupTool;
+use crate::group_tool::{GroupTool, command_failed};
 use crate::options::Options;
 pub use crate::share_groups::arguments::USAGE;
 use ottla_client::client::coordinators::CoordinatorKey;
@@ -37,7 +36,7 @@ const DESCRIBE_CALL: &str = "describeShareGroups";
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse(&USAGE, &arguments)?;
     arguments::check(&options)?;
-    let mut client = TOOL.connect(&options)?;
+    let mut client = TOOL.connect(&options).await?;
     if options.has("list") {
         TOOL.list(&mut client, &options).await
     } else if options.has("describe") {
@@ -52,9 +51,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
 }
 
 fn failed(reason: String) -> ToolExit {
-    ToolExit::told(error(format_args!(
-        "Executing share group command failed due to {reason}"
-    )))
+    ToolExit::failed_with_success(command_failed("share", reason))
 }
 
 async fn described(client: &mut Client, id: &str) -> Result<DescribedGroup, ClientError> {

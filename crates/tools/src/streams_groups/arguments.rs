@@ -3,23 +3,26 @@
 use crate::exit::ToolExit;
 use crate::group_offsets::reset::{NEW_OFFSETS, RESETTING, check_scenarios};
 use crate::group_tool::{
-    ACTIONS, ALL_GROUPS, GENERAL, MEMBERS, STATE, VERBOSE, check_available, check_describe, check_reset_mode,
-    check_scope, count, refuse_if,
+    ACTIONS, ALL_GROUPS, GENERAL, GROUP, GROUPS, MEMBERS, STATE, VERBOSE, check_available, check_describe,
+    check_reset_mode, check_scope, count, refuse_if,
 };
 use crate::options::Options;
-use crate::usage::{Usage, exactly_one, option, section};
+use crate::usage::Effect::Destructive;
+use crate::usage::{Usage, actions, option, section};
 
 #[rustfmt::skip]
 pub const USAGE: Usage = Usage {
     name: "ottla streams-groups",
     about: "List, describe and delete Kafka Streams groups; reset offsets",
     sections: &[
-        exactly_one("Actions", &[
+        actions(&[
             option("--list", "Print the ids of the groups"),
-            option("--describe", "Print the lag of groups, their members or their state"),
-            option("--reset-offsets", "Compute new offsets for groups that have no members"),
-            option("--delete", "Delete groups that have no members, with their offsets"),
-            option("--delete-offsets", "Delete the offsets that one --group has for input topics"),
+            option("--describe", "Print the lag of groups, their members or their state").of(GROUPS),
+            option("--reset-offsets", "Compute new offsets for groups that have no members")
+                .of(GROUP.or("--all-groups")),
+            option("--delete", "Delete groups that have no members, with their offsets").of(GROUPS).effect(Destructive),
+            option("--delete-offsets", "Delete the offsets that one --group has for input topics")
+                .of(GROUP).effect(Destructive),
         ]),
         section("Selection", &[
             option("--group <ID>", "A group, which is the application.id; can be repeated"),
@@ -48,11 +51,10 @@ pub const USAGE: Usage = Usage {
 offsets before the first start of an application, use --input-topic or --from-file.
 A reset exits with 1 if any selected group gets no new offsets.",
     examples: &[
-        ("Show the members of an application and their tasks",
-         "ottla streams-groups --bootstrap-server localhost:9092 --describe --group counter --members"),
+        ("Show the members of an application and their tasks", "ottla streams-groups describe counter --members"),
         ("Reset a stopped application so that it reprocesses its input",
-         "ottla streams-groups --bootstrap-server localhost:9092 --reset-offsets --group counter --all-input-topics \
-          --to-earliest --delete-all-internal-topics --execute"),
+         "ottla streams-groups reset-offsets counter --all-input-topics --to-earliest --delete-all-internal-topics \
+          --execute"),
     ],
     ..Usage::EMPTY
 };

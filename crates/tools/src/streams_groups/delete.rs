@@ -4,16 +4,17 @@
 use crate::exit::ToolExit;
 use crate::group_offsets::delete::Outcomes;
 use crate::group_offsets::{delete, error};
-use crate::group_tool::quoted;
+use crate::group_tool::{quoted, report_undeleted};
+use crate::java_exceptions::{ILLEGAL_ARGUMENT, thrown};
 use crate::options::Options;
 use crate::streams_groups::{TOOL, committed_inputs, described, internal_topics, wrapped};
-use crate::{java_exceptions, java_order, print_line};
+use crate::{failures, java_exceptions, java_order, print_line, style};
 use ottla_client::client::Client;
 use ottla_messages::list_groups_response::ListedGroup;
 use ottla_types::ErrorCode;
 use std::collections::BTreeSet;
 
-/// Deletes the selected groups one by one. A failure is printed, but does not stop the others or change the exit code.
+/// Deletes the selected groups one by one. A failure is reported, but does not stop the others.
 pub async fn groups(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let selected = TOOL.distinct_selected_groups(client, options).await?;
     let listed = TOOL.groups(client).await?;
@@ -26,13 +27,13 @@ pub async fn groups(client: &mut Client, options: &Options) -> Result<(), ToolEx
     }
     let mut kept = Vec::new();
     for (id, topics) in &deleted {
-        let mut failures = internal_topics::delete(client, topics).await;
-        java_order::sort(&mut failures, topics.len(), |(topic, _)| topic);
-        for (topic, _) in &failures {
-            print_line(format_args!("Failed to delete internal topic: {topic}"));
+        let mut refused = internal_topics::delete(client, topics).await;
+        java_order::sort(&mut refused, topics.len(), |(topic, _)| topic);
+        for (topic, _) in &refused {
+            failures::report_openly(format_args!("Failed to delete internal topic: {topic}"));
         }
         kept.extend(
-            failures
+            refused
                 .first()
                 .map(|(_, failure)| (id, java_exceptions::exception(failure))),
         );
@@ -43,10 +44,7 @@ pub async fn groups(client: &mut Client, options: &Options) -> Result<(), ToolEx
             "Deletion of requested streams groups ({names}) was successful."
         ));
     } else {
-        print_line(error("Deletion of some streams groups failed:"));
-        for (id, reason) in &failed {
-            print_line(format_args!("* Group '{id}' could not be deleted due to: {reason}"));
-        }
+        report_undeleted("streams", &failed);
         if !deleted.is_empty() {
             print_line(format_args!(
                 "\nThese streams groups were deleted successfully: {names}."
@@ -59,10 +57,13 @@ pub async fn groups(client: &mut Client, options: &Options) -> Result<(), ToolEx
         .map(|(id, _)| id)
         .collect();
     if !kept.is_empty() {
-        print_line("Deletion of some associated internal topics failed:");
+        if style::is_kafka() {
+            print_line("Deletion of some associated internal topics failed:");
+        }
+        let bullet = style::decoration("* ");
         for (id, reason) in kept {
-            print_line(format_args!(
-                "* Internal topics of the streams group '{id}' could not be deleted due to: {reason}"
+            failures::report_openly(format_args!(
+                "{bullet}Internal topics of the streams group '{id}' could not be deleted due to: {reason}"
             ));
         }
     } else if !with_topics.is_empty() {
@@ -83,20 +84,21 @@ async fn group(
 ) -> Result<BTreeSet<String>, String> {
     // DeleteGroups would delete a group of any type.
     let Some(known) = listed.iter().find(|group| group.group_id == id) else {
-        return Err(format!(
-            "java.lang.IllegalArgumentException: Group '{id}' does not exist or is not a streams group."
+        return Err(thrown(
+            ILLEGAL_ARGUMENT,
+            format_args!("Group '{id}' does not exist or is not a streams group."),
         ));
     };
     if known.group_state != "Empty" {
         let class = java_exceptions::class(ErrorCode::NonEmptyGroup);
-        return Err(format!("{class}: Streams group '{id}' is not EMPTY."));
+        return Err(thrown(&class, format_args!("Streams group '{id}' is not EMPTY.")));
     }
     let mut topics = BTreeSet::new();
     // The topology is deleted with the group, so it is read first.
     if options.has("delete-all-internal-topics") {
         match described(client, id).await {
             Ok(group) => topics = internal_topics::of(&group),
-            Err(failure) => print_line(error(format_args!(
+            Err(failure) => failures::report_openly(error(format_args!(
                 "Retrieving internal topics failed due to {}",
                 java_exceptions::exception(&failure)
             ))),

@@ -6,7 +6,7 @@ use crate::group_tool::coordinator;
 use crate::options::Options;
 use crate::streams_groups::{DESCRIBE_CALL, TOOL, described, exception_of, is_read, subtopologies, wrapped};
 use crate::table::widest;
-use crate::{java_order, print_error, print_line};
+use crate::{failures, java_order, print_error, print_line};
 use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
 use ottla_client::client::{Client, offsets};
 use ottla_messages::streams_group_describe_response::{Assignment, DescribedGroup, Member};
@@ -18,7 +18,7 @@ pub async fn run(client: &mut Client, options: &Options) -> Result<(), ToolExit>
     for id in TOOL.selected_groups(client, options).await? {
         let group = described(client, &id).await.map_err(exception_of)?;
         match group.group_state.as_str() {
-            "Dead" => print_line(error(format_args!("Streams group '{id}' does not exist."))),
+            "Dead" => failures::report_openly(error(format_args!("Streams group '{id}' does not exist."))),
             "Empty" => print_error(format_args!("\nStreams group '{id}' has no active members.")),
             _ => {}
         }

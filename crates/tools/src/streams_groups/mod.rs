@@ -10,8 +10,8 @@ mod internal_topics;
 mod reset;
 
 use crate::exit::ToolExit;
-use crate::group_offsets::{OffsetsError, error};
-use crate::group_tool::GroupTool;
+use crate::group_offsets::OffsetsError;
+use crate::group_tool::{GroupTool, command_failed};
 use crate::java_exceptions;
 use crate::options::Options;
 pub use crate::streams_groups::arguments::USAGE;
@@ -35,7 +35,7 @@ const DESCRIBE_CALL: &str = "describeStreamsGroups";
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse(&USAGE, &arguments)?;
     arguments::check(&options)?;
-    let mut client = TOOL.connect(&options)?;
+    let mut client = TOOL.connect(&options).await?;
     if options.has("list") {
         TOOL.list(&mut client, &options).await
     } else if options.has("describe") {
@@ -49,11 +49,9 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     }
 }
 
-/// Ends the tool with an error on standard output.
+/// Kafka's tool prints this error to standard output.
 fn failed(reason: impl Display) -> ToolExit {
-    ToolExit::failed_openly(error(format_args!(
-        "Executing streams group command failed due to {reason}"
-    )))
+    ToolExit::failed_openly(command_failed("streams", reason))
 }
 
 fn ended(error: OffsetsError) -> ToolExit {

@@ -11,7 +11,7 @@ use crate::options::Options;
 use crate::streams_groups::{
     TOOL, committed_inputs, described, ended, failed, internal_topics, is_read, subtopologies, wrapped,
 };
-use crate::{consumer_groups, java_exceptions, java_order, print_error, print_line, share_groups};
+use crate::{consumer_groups, failures, java_exceptions, java_order, print_error, print_line, share_groups, style};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{Client, offsets};
@@ -35,14 +35,14 @@ pub async fn run(client: &mut Client, options: &Options) -> Result<(), ToolExit>
                 offsets
             }
             Ok(DescribedGroup { group_state, .. }) => {
-                print_line(error(format_args!(
+                failures::report_openly(error(format_args!(
                     "Assignments can only be reset if the group '{id}' is inactive, but the current state is {group_state}."
                 )));
                 Offsets::new()
             }
             Err(failure) if failure.code == ErrorCode::GroupIdNotFound => {
                 if let Some(obstacle) = obstacle_without_group(client, options, &id, &failure).await? {
-                    print_error(obstacle);
+                    failures::report(obstacle);
                     Offsets::new()
                 } else {
                     reset_group(client, options, &id, None, numbers).await?
@@ -60,6 +60,9 @@ pub async fn run(client: &mut Client, options: &Options) -> Result<(), ToolExit>
         show(&reset);
     }
     if reset.is_empty() || reset.iter().any(|(_, offsets)| offsets.is_empty()) {
+        if !failures::any() {
+            failures::report_as_ottla("There are no offsets to reset.");
+        }
         return Err(ToolExit::with(1));
     }
     Ok(())
@@ -76,8 +79,8 @@ async fn obstacle_without_group(
         // The group was deleted after `--all-groups` had listed it.
         return Ok(Some(format!("Cannot reset offsets for group '{id}': {not_found}")));
     }
-    let is_other_type = consumer_groups::exists(client, id).await.map_err(failed)?
-        || share_groups::exists(client, id).await.map_err(failed)?;
+    let is_other_type = consumer_groups::exists(client, id).await.map_err(refused)?
+        || share_groups::exists(client, id).await.map_err(refused)?;
     Ok(if is_other_type {
         Some(format!(
             "Group '{id}' is not a streams group. If you initialized offsets with --execute, start and stop the \
@@ -115,7 +118,7 @@ async fn reset_group(
     }
     let offsets = target(client, options, id, partitions, numbers).await.map_err(ended)?;
     if options.has("execute") && !offsets.is_empty() {
-        offsets::commit(client, id, &offsets).await.map_err(failed)?;
+        offsets::commit(client, id, &offsets).await.map_err(refused)?;
     }
     Ok(offsets)
 }
@@ -137,7 +140,7 @@ async fn named_inputs(
         .map_err(ended)?;
     check(client, &partitions).await.map_err(ended)?;
     if group.is_some_and(|group| partitions.iter().any(|partition| !is_read(group, &partition.topic))) {
-        print_line(error(format_args!(
+        failures::report_openly(error(format_args!(
             "One or more topics are not part of the group '{id}'."
         )));
         return Ok(Vec::new());
@@ -167,7 +170,7 @@ async fn all_inputs(
             } else {
                 "reset to current"
             };
-            print_error(format_args!(
+            failures::report(format_args!(
                 "Cannot {action} offsets for group '{}': no input partitions have a committed offset.",
                 group.group_id
             ));
@@ -176,7 +179,7 @@ async fn all_inputs(
     }
     let topics = subtopologies(group).flat_map(|subtopology| &subtopology.source_topics);
     let topics: BTreeSet<&str> = topics.map(|topic| topic.as_str()).collect();
-    let leaders = client.existing_leaders(&topics).await.map_err(failed)?;
+    let leaders = client.existing_leaders(&topics).await.map_err(refused)?;
     for topic in topics {
         if !leaders.contains_key(&TopicPartition::new(topic, 0)) {
             print_error(format_args!("Skipping input topic '{topic}' because it was not found."));
@@ -203,10 +206,14 @@ async fn delete_topics(client: &mut Client, options: &Options, group: &Described
         }
         Some((_, failure)) => format!("due to {}", java_exceptions::exception(failure)),
     };
-    print_line(error(format_args!(
+    failures::report_openly(error(format_args!(
         "Deleting internal topics for group '{}' failed {why}",
         group.group_id
     )));
+}
+
+fn refused(failure: ClientError) -> ToolExit {
+    failed(style::reason(&failure))
 }
 
 fn show(reset: &[(String, Vec<(TopicPartition, i64)>)]) {

@@ -1,9 +1,12 @@
 //! Checks that the options of `kafka-topics` can be combined, and reads the topic that they describe.
 
 use crate::exit::ToolExit;
+use crate::java_exceptions::not_a_number;
 use crate::options::Options;
 use crate::output::{self, Output};
-use crate::usage::{GENERAL, Usage, exactly_one, option, section};
+use crate::style::{decoration, wording};
+use crate::usage::Effect::Destructive;
+use crate::usage::{GENERAL, Subject, TOPIC, Usage, actions, option, section, subject};
 use crate::{print_error, print_line};
 use ottla_config::{BrokerConfig, Properties, topic};
 use ottla_types::NodeId;
@@ -14,15 +17,15 @@ pub const USAGE: Usage = Usage {
     name: "ottla topics",
     about: "Create, list, describe, alter and delete topics",
     sections: &[
-        exactly_one("Actions", &[
-            option("--list", "Print the names of topics"),
-            option("--describe", "Print the configs, leaders and replicas of topics"),
-            option("--create", "Create a topic"),
-            option("--alter", "Add partitions. `ottla configs` changes configs"),
-            option("--delete", "Delete topics with all their records"),
+        actions(&[
+            option("--list", "Print the names of topics").of(SOME_TOPICS),
+            option("--describe", "Print the configs, leaders and replicas of topics").of(SOME_TOPICS),
+            option("--create", "Create a topic").of(TOPIC),
+            option("--alter", "Add partitions. `ottla configs` changes configs").of(TOPIC),
+            option("--delete", "Delete topics with all their records").of(TOPIC).effect(Destructive),
         ]),
         section("Topics", &[
-            option("--topic <NAME>", "The topic. Except for --create, it is a regular expression"),
+            option("--topic <NAME>", "The same as TOPIC. Except for a new topic, it is a regular expression"),
             option("--topic-id <ID>", "Describe the topic with this id"),
             option("--exclude-internal", "Exclude internal topics such as __consumer_offsets"),
             option("--if-exists", "Succeed even if no topic matches"),
@@ -49,14 +52,14 @@ pub const USAGE: Usage = Usage {
     ],
     examples: &[
         ("Create a topic that keeps records for one day",
-         "ottla topics --bootstrap-server localhost:9092 --create --topic orders --partitions 6 --config \
-          retention.ms=86400000"),
-        ("Show its partitions", "ottla topics --bootstrap-server localhost:9092 --describe --topic orders"),
-        ("Find under-replicated partitions",
-         "ottla topics --bootstrap-server localhost:9092 --describe --under-replicated-partitions"),
+         "ottla topics create orders --partitions 6 --config retention.ms=86400000"),
+        ("Show its partitions", "ottla topics describe orders"),
+        ("Find under-replicated partitions", "ottla topics describe --under-replicated-partitions"),
     ],
     ..Usage::EMPTY
 };
+
+const SOME_TOPICS: Subject = subject("[TOPIC]", "--topic");
 
 const ACTIONS: [&str; 5] = ["alter", "create", "describe", "list", "delete"];
 /// Options of `--describe` that select partitions in a certain state.
@@ -107,7 +110,10 @@ fn check_missing(options: &Options, format: Output) -> Result<(), ToolExit> {
     if options.has("alter") {
         if options.has("config") {
             let wrong = "Option combination \"[[bootstrap-server], [config]]\" can't be used with option \"[alter]\"";
-            return Err(options.usage(format_args!("{wrong}{OTHER_TOOL}")));
+            return Err(options.usage(wording(
+                format_args!("{wrong}{OTHER_TOOL}"),
+                "To change the configs of a topic, use `ottla configs alter`.",
+            )));
         }
         options.require(&["partitions"])?;
     }
@@ -200,8 +206,7 @@ fn read_assignment(text: &str) -> Result<Vec<Vec<NodeId>>, ToolExit> {
     for partition in text.trim_end_matches(',').split(',') {
         let ids = partition.split(':').map(|id| {
             let id = id.trim();
-            id.parse::<NodeId>()
-                .map_err(|_| ToolExit::failed(format!("For input string: \"{id}\"")))
+            id.parse::<NodeId>().map_err(|_| ToolExit::failed(not_a_number(id)))
         });
         let ids: Vec<NodeId> = ids.collect::<Result<_, _>>()?;
         let mut seen = BTreeSet::new();
@@ -233,9 +238,10 @@ fn read_configs(texts: &[&str]) -> Result<Properties, ToolExit> {
                 configs.insert(name.to_owned(), value.to_owned());
             }
             _ => {
-                return Err(ToolExit::failed(
-                    "requirement failed: Invalid topic config: all configs to be added must be in the format \"key=val\".",
-                ));
+                return Err(ToolExit::failed(format!(
+                    "{}Invalid topic config: all configs to be added must be in the format \"key=val\".",
+                    decoration("requirement failed: ")
+                )));
             }
         }
     }

@@ -7,6 +7,7 @@ use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::output::{Output, number_or_null, numbers, text_or_null};
 use crate::reassign_partitions::moves::Moves;
+use crate::style::decoration;
 use crate::topic_configs::configs;
 use crate::topics::{all_topics, existing};
 use crate::{java_order, output, print_line};
@@ -332,7 +333,10 @@ async fn by_id(client: &mut Client, options: &Options, id: Uuid) -> Result<Vec<D
         return if options.has("if-exists") {
             Ok(Vec::new())
         } else {
-            Err(ToolExit::failed(format!("TopicId '{id}' does not exist as expected")))
+            Err(ToolExit::failed(format!(
+                "TopicId '{id}' does not exist{}",
+                decoration(" as expected")
+            )))
         };
     }
     let wanted = MetadataRequestTopic {

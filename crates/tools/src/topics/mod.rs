@@ -8,6 +8,7 @@ mod describe;
 use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::output::Output;
+use crate::style::decoration;
 use crate::topics::arguments::TopicSpec;
 pub use crate::topics::arguments::USAGE;
 use crate::{admin, output, print_line};
@@ -32,9 +33,9 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse(&USAGE, &arguments)?;
     let format = Output::read(&options, &["create", "alter", "delete"])?;
     arguments::check(&options, format)?;
-    let client = admin(&options)?;
+    let client = admin(&options).await?;
     act(client, &options, format).await.map_err(|error| {
-        let text = format!("Error while executing topic command : {}", error.into_text());
+        let text = decoration("Error while executing topic command : ").to_owned() + &error.into_text();
         format.failure(ToolExit::failed_openly(text))
     })
 }
@@ -133,9 +134,9 @@ async fn delete(client: &mut Client, options: &Options) -> Result<(), ToolExit> 
 async fn existing(client: &mut Client, options: &Options) -> Result<Vec<(String, usize)>, ToolExit> {
     let topics = matching(client, options).await?;
     match options.text("topic")? {
-        Some(name) if !name.is_empty() && topics.is_empty() && !options.has("if-exists") => {
-            Err(ToolExit::failed(format!("Topic '{name}' does not exist as expected")))
-        }
+        Some(name) if !name.is_empty() && topics.is_empty() && !options.has("if-exists") => Err(ToolExit::failed(
+            format!("Topic '{name}' does not exist{}", decoration(" as expected")),
+        )),
         _ => Ok(topics),
     }
 }

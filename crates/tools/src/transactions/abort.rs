@@ -5,6 +5,7 @@
 
 use crate::commands::Arguments;
 use crate::exit::ToolExit;
+use crate::style;
 use crate::transactions::{failed, producers};
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::ClientError;
@@ -63,7 +64,8 @@ pub async fn hanging(client: &mut Client, arguments: &Arguments) -> Result<(), T
             "Failed to abort transaction AbortTransactionSpec(topicPartition={partition}, producerId={id}, producerEpoch={epoch}, \
              coordinatorEpoch={coordinator_epoch})"
         );
-        failed(what, &failure)
+        let plain = format!("Failed to abort the transaction of producer {id} in {partition}");
+        failed(style::wording(what, plain), &failure)
     })
 }
 

@@ -9,9 +9,12 @@ mod producers;
 
 use crate::commands::{Arguments, NotRun};
 use crate::exit::ToolExit;
+use crate::usage::Effect::Destructive;
 use crate::usage::Number::{Integer, Long, Short};
-use crate::usage::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionDeclaration, SHORT_HELP, Usage, command, option, section};
-use crate::{Bootstrap, connect, java_order, table};
+use crate::usage::{
+    self, BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionDeclaration, SHORT_HELP, Usage, command, option, section, subject,
+};
+use crate::{Bootstrap, admin_at, java_order, style, table};
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
@@ -45,13 +48,13 @@ pub const USAGE: Usage = Usage {
         command("describe", "Print what the coordinator knows about a transactional id", &[section("Options", &[
             option("--transactional-id <ID>", "The transactional id").required(),
             SHORT_HELP,
-        ])]),
+        ])]).of(subject("<ID>", "--transactional-id")),
         command("describe-producers", "Print what a partition knows about its producers", &[section("Options", &[
             TOPIC,
             PARTITION,
             option("--broker-id <ID>", "Ask the replica on this broker [default: the leader]").number(Integer),
             SHORT_HELP,
-        ])]),
+        ])]).of(usage::TOPIC),
         command("abort", "Abort a hanging transaction in one partition, without its coordinator", &[
             section("Options", &[
                 TOPIC,
@@ -66,7 +69,7 @@ pub const USAGE: Usage = Usage {
                 option("--coordinator-epoch <N>", "The last coordinator epoch that the partition has seen")
                     .number(Integer),
             ]),
-        ]),
+        ]).of(usage::TOPIC).effect(Destructive),
         command("find-hanging", "Find open transactions that no coordinator will end", &[section("Options", &[
             option("--broker-id <ID>",
                 "Search the replicas on this broker. This or --topic is required").number(Integer),
@@ -75,18 +78,16 @@ pub const USAGE: Usage = Usage {
             option("--max-transaction-timeout <MINUTES>",
                 "Skip producers that have written within this time [default: 15]").number(Integer),
             SHORT_HELP,
-        ])]),
+        ])]).of(subject("[TOPIC]", "--topic")),
         command("forceTerminateTransaction", "Fence a producer, which aborts its transaction in all partitions", &[
             section("Options", &[option("--transactionalId <ID>", "Its transactional id").required(), SHORT_HELP]),
-        ]),
+        ]).of(subject("<ID>", "--transactionalId")).effect(Destructive),
     ],
     examples: &[
-        ("List transactions that have run for more than a minute",
-         "ottla transactions --bootstrap-server localhost:9092 list --duration-filter 60000"),
-        ("Find transactions in a topic that no coordinator is going to end",
-         "ottla transactions --bootstrap-server localhost:9092 find-hanging --topic orders"),
+        ("List transactions that have run for more than a minute", "ottla transactions list --duration-filter 60000"),
+        ("Find transactions in a topic that no coordinator is going to end", "ottla transactions find-hanging orders"),
         ("Abort a transaction that find-hanging has printed",
-         "ottla transactions --bootstrap-server localhost:9092 abort --topic orders --partition 0 --start-offset 42"),
+         "ottla transactions abort orders --partition 0 --start-offset 42"),
     ],
     ..Usage::EMPTY
 };
@@ -104,7 +105,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
             "Failed to load admin client properties: {file}. {more}"
         )));
     }
-    let mut client = connect(&Bootstrap::Brokers(bootstrap), config)?;
+    let mut client = admin_at(&Bootstrap::Brokers(bootstrap), config).await?;
     match arguments.command {
         "list" => list(&mut client, &arguments).await,
         "describe" => describe(&mut client, &arguments).await,
@@ -117,9 +118,8 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
 
 /// Ends the tool with the wording that Kafka's tool has for all failed requests.
 fn failed(what: impl std::fmt::Display, failure: &ClientError) -> ToolExit {
-    ToolExit::failed(format!(
-        "{what}: {failure}. Enable debug logging for additional detail."
-    ))
+    let more = style::decoration(". Enable debug logging for additional detail.");
+    ToolExit::failed(format!("{what}: {}{more}", style::reason(failure)))
 }
 
 /// Fetches all transactions that match the request, with their coordinators. Every broker is asked, because each knows
@@ -133,7 +133,7 @@ async fn listings(
         let answer = client.ask("listTransactions", To::Node(broker), request).await?;
         let unexpected =
             format!("ListTransactions request sent to broker {broker} failed with an unexpected exception");
-        ClientError::check(answer.error_code, Some(&unexpected))?;
+        ClientError::check(answer.error_code, style::is_kafka().then_some(&unexpected))?;
         found.extend(
             answer
                 .transaction_states
@@ -192,7 +192,7 @@ async fn state_of(client: &mut Client, id: &str) -> Result<(NodeId, described::T
         "unexpected error"
     };
     let text = format!("DescribeTransactions request for transactionalId `{id}` failed because {reason}");
-    ClientError::check(state.error_code, Some(&text))?;
+    ClientError::check(state.error_code, style::is_kafka().then_some(&text))?;
     Ok((client.coordinator("describeTransactions", of).await?, state))
 }
 

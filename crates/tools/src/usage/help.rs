@@ -2,7 +2,8 @@
 //!
 //! The completion scripts in `src/cli/completions/` and the comparison with Kafka's tools read this layout.
 
-use crate::usage::{Choice, Example, OptionDeclaration, Origin, Section, Usage};
+use crate::environment::{BOOTSTRAP_SERVER, COMMAND_CONFIG, DEFAULT_SERVER};
+use crate::usage::{Choice, Effect, Example, OptionDeclaration, Origin, Section, Usage};
 use std::fmt;
 
 /// Maximum length of a line.
@@ -13,6 +14,8 @@ pub const WIDTH: usize = 120;
 pub struct Help {
     pub tool: &'static Usage,
     pub command: Option<&'static Usage>,
+    /// Whether this is the help under the name `ottla`, where actions and subjects are words.
+    pub has_short_forms: bool,
 }
 
 impl Help {
@@ -32,6 +35,75 @@ impl Help {
         wrapped("Usage: ", words, "")
     }
 
+    /// The paragraphs about the command line, under Kafka's names.
+    fn paragraphs(self) -> Vec<String> {
+        let usage = self.subject();
+        let commands = usage.commands.iter();
+        let commands = commands.map(|command| (command.name.to_owned(), marked(command.about, command.origin)));
+        let mut paragraphs = vec![self.synopsis(), table("Commands", commands.collect())];
+        paragraphs.extend(usage.sections.iter().map(|each| section(each, each.choice)));
+        paragraphs
+    }
+
+    /// Like `paragraphs`, for the name `ottla`. Actions are listed as commands, and the address is optional.
+    fn short_paragraphs(self) -> Vec<String> {
+        let usage = self.subject();
+        let row = |name: &str, placeholder: &str| format!("{name} {placeholder}").trim_end().to_owned();
+        let commands = usage.commands.iter().map(|command| {
+            let placeholder = command.subject.map_or("", |subject| subject.placeholder);
+            (row(command.name, placeholder), marked(command.about, command.origin))
+        });
+        let actions = usage.actions().map(|action| {
+            let placeholder = action
+                .subject
+                .map_or(action.placeholder(), |subject| subject.placeholder);
+            (
+                row(action.bare_name(), placeholder),
+                marked(action.about, action.origin),
+            )
+        });
+        let commands = Vec::from_iter(commands.chain(actions));
+        let mut paragraphs = vec![self.short_synopsis(!commands.is_empty()), table("Commands", commands)];
+        if let Some(action) = usage.actions().next() {
+            let name = action.name();
+            paragraphs.push(format!(
+                "As in Kafka's tool, a command can also be an option, such as {name}."
+            ));
+        }
+        for each in usage.sections.iter().filter(|each| !each.has_actions) {
+            let has_default = each.choice == Choice::ExactlyOne && each.options.iter().any(is_address);
+            paragraphs.push(section(each, if has_default { Choice::Any } else { each.choice }));
+        }
+        if self.command.is_some() {
+            let inherited = self.tool.options().filter(|option| option.name() != "--help");
+            paragraphs.push(options("General options", &Vec::from_iter(inherited.copied())));
+        }
+        if usage.effect != Effect::Offline && self.tool.options().chain(usage.options()).any(is_address) {
+            let address = format!("The default of --bootstrap-server. Without it, that is {DEFAULT_SERVER}");
+            let rows = vec![
+                (BOOTSTRAP_SERVER.to_owned(), vec![address.as_str()]),
+                (COMMAND_CONFIG.to_owned(), vec!["The default of --command-config"]),
+            ];
+            paragraphs.push(table("Environment", rows));
+        }
+        paragraphs
+    }
+
+    fn short_synopsis(self, has_commands: bool) -> String {
+        let usage = self.subject();
+        let mut words = vec![self.tool.name];
+        words.extend(self.command.map(|command| command.name));
+        words.extend(has_commands.then_some("<COMMAND>"));
+        words.extend(usage.subject.map(|subject| subject.placeholder));
+        words.push("[OPTIONS]");
+        let is_subject =
+            |option: &OptionDeclaration| usage.subject.is_some_and(|subject| subject.option == option.name());
+        let required = usage.options().filter(|option| option.is_required);
+        let required = required.filter(|option| !is_subject(option) && !is_address(option));
+        words.extend(required.map(OptionDeclaration::long_syntax));
+        wrapped("Usage: ", words, "")
+    }
+
     fn examples(self) -> Vec<Example> {
         let is_used = |line: &str, command: &Usage| format!("{line} ").contains(&format!(" {} ", command.name));
         let all = self.tool.examples.iter().copied();
@@ -43,14 +115,12 @@ impl Help {
 impl fmt::Display for Help {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let usage = self.subject();
-        let commands = usage.commands.iter();
-        let commands = commands.map(|command| (command.name.to_owned(), marked(command.about, command.origin)));
-        let mut paragraphs = vec![
-            usage.about.to_owned(),
-            self.synopsis(),
-            table("Commands", commands.collect()),
-        ];
-        paragraphs.extend(usage.sections.iter().map(section));
+        let mut paragraphs = vec![usage.about.to_owned()];
+        paragraphs.extend(if self.has_short_forms {
+            self.short_paragraphs()
+        } else {
+            self.paragraphs()
+        });
         paragraphs.extend([usage.notes.to_owned(), examples(&self.examples())]);
         paragraphs.retain(|paragraph| !paragraph.is_empty());
         f.write_str(&paragraphs.join("\n\n"))
@@ -88,14 +158,22 @@ fn synopsis_words(usage: &Usage) -> Vec<String> {
     words
 }
 
-fn section(section: &Section) -> String {
-    let choice = match section.choice {
+fn is_address(option: &OptionDeclaration) -> bool {
+    option.name() == "--bootstrap-server"
+}
+
+fn section(section: &Section, choice: Choice) -> String {
+    let choice = match choice {
         Choice::AtMostOne => " (at most one)",
         Choice::ExactlyOne if section.options.len() > 1 => " (exactly one)",
         _ => "",
     };
-    let has_short_names = section.options.iter().any(|option| option.short_name().is_some());
-    let rows = section.options.iter().map(|option| {
+    options(&format!("{}{choice}", section.title), section.options)
+}
+
+fn options(heading: &str, options: &[OptionDeclaration]) -> String {
+    let has_short_names = options.iter().any(|option| option.short_name().is_some());
+    let rows = options.iter().map(|option| {
         let indent = if has_short_names && option.short_name().is_none() {
             "    "
         } else {
@@ -106,7 +184,7 @@ fn section(section: &Section) -> String {
             marked(option.about, option.origin),
         )
     });
-    table(&format!("{}{choice}", section.title), rows.collect())
+    table(heading, rows.collect())
 }
 
 /// The words of a description. The mark of the origin counts as one, so that it stays on one line.

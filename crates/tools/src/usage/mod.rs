@@ -1,5 +1,5 @@
-//! Declares the command line of a tool. The parsers (`options.rs`, `commands.rs`) and the help (`help.rs`) all read
-//! this declaration, so an option is written down once.
+//! Declares the command line of a tool. The parsers (`options.rs`, `commands.rs`), the short forms
+//! (`short_forms/`) and the help (`help.rs`) all read this declaration, so an option is written down once.
 //!
 //! An option is declared as the help shows it:
 //!
@@ -9,6 +9,9 @@
 //! | `-i, --id <ID>` | It needs a value, and has a short name. |
 //! | `--state [STATES]` | It may have a value. |
 //! | `--command-property <KEY=VALUE>...` | It takes all words up to the next option. |
+//!
+//! Under the name `ottla`, the options in `actions` are also words, and a `Subject` says which option the words after
+//! an action or a command stand for.
 //!
 //! Declarations are tables with a row per option, so `rustfmt` is told to skip them.
 
@@ -31,6 +34,9 @@ pub const HELP: OptionDeclaration = option("--help", "Print this help");
 /// For the tools that `commands.rs` parses.
 pub const SHORT_HELP: OptionDeclaration = option("-h, --help", HELP.about);
 pub const VERSION: OptionDeclaration = option("--version", "Print the release of Kafka that this tool matches");
+
+/// The subject of the tools that read or write one topic.
+pub const TOPIC: Subject = subject("<TOPIC>", "--topic");
 
 /// The options of most tools that talk to brokers.
 pub const GENERAL: Section = section(
@@ -56,6 +62,31 @@ pub struct Usage {
     /// The help of a command shows those examples of its tool that use the command.
     pub examples: &'static [Example],
     pub origin: Origin,
+    pub subject: Option<Subject>,
+    pub effect: Effect,
+}
+
+/// What the words after a tool, a command or an action stand for, under the name `ottla`.
+#[derive(Clone, Copy)]
+pub struct Subject {
+    /// As the help shows it: `<GROUP>` is required, `[GROUP]` is optional, and `<GROUP>...` may be repeated.
+    pub placeholder: &'static str,
+    /// The option that gets each word as its value.
+    pub option: &'static str,
+    /// An option that can replace a required subject, such as `--all-groups`.
+    pub alternative: Option<&'static str>,
+}
+
+/// What a tool, a command or an option does to the cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Effect {
+    /// It needs no cluster.
+    Offline,
+    Ordinary,
+    /// It deletes something or cannot be undone, unless `--dry-run` is given. See `target_cluster.rs`.
+    Destructive,
+    /// The option is destructive if it has this value.
+    DestructiveWith(&'static str),
 }
 
 /// What an example does, and its command line.
@@ -65,6 +96,8 @@ pub type Example = (&'static str, &'static str);
 pub struct Section {
     pub title: &'static str,
     pub choice: Choice,
+    /// Whether the options select what the tool does.
+    pub has_actions: bool,
     pub options: &'static [OptionDeclaration],
 }
 
@@ -85,6 +118,9 @@ pub struct OptionDeclaration {
     pub is_required: bool,
     pub number: Option<Number>,
     pub origin: Origin,
+    /// Only an action has a subject.
+    pub subject: Option<Subject>,
+    pub effect: Effect,
 }
 
 /// Whether an option has a value.
@@ -121,6 +157,8 @@ pub const fn option(syntax: &'static str, about: &'static str) -> OptionDeclarat
         is_required: false,
         number: None,
         origin: Origin::Kafka43,
+        subject: None,
+        effect: Effect::Ordinary,
     }
 }
 
@@ -128,6 +166,7 @@ pub const fn section(title: &'static str, options: &'static [OptionDeclaration])
     Section {
         title,
         choice: Choice::Any,
+        has_actions: false,
         options,
     }
 }
@@ -143,6 +182,22 @@ pub const fn exactly_one(title: &'static str, options: &'static [OptionDeclarati
     Section {
         choice: Choice::ExactlyOne,
         ..section(title, options)
+    }
+}
+
+/// The options that select what a tool does. Under the name `ottla`, `--list` is also the word `list`.
+pub const fn actions(options: &'static [OptionDeclaration]) -> Section {
+    Section {
+        has_actions: true,
+        ..exactly_one("Actions", options)
+    }
+}
+
+pub const fn subject(placeholder: &'static str, option: &'static str) -> Subject {
+    Subject {
+        placeholder,
+        option,
+        alternative: None,
     }
 }
 
@@ -165,7 +220,19 @@ impl Usage {
         notes: "",
         examples: &[],
         origin: Origin::Kafka43,
+        subject: None,
+        effect: Effect::Ordinary,
     };
+
+    pub const fn of(mut self, subject: Subject) -> Usage {
+        self.subject = Some(subject);
+        self
+    }
+
+    pub const fn effect(mut self, effect: Effect) -> Usage {
+        self.effect = effect;
+        self
+    }
 
     pub const fn since_kafka_4_4(mut self) -> Usage {
         self.origin = Origin::Kafka44;
@@ -182,13 +249,55 @@ impl Usage {
         self.sections.iter().flat_map(|section| section.options)
     }
 
+    pub fn actions(&self) -> impl Iterator<Item = &'static OptionDeclaration> + use<> {
+        let sections = self.sections.iter().filter(|section| section.has_actions);
+        sections.flat_map(|section| section.options)
+    }
+
     /// The help of the tool itself, or of one of its commands.
     pub fn help(&'static self, command: Option<&'static Usage>) -> Help {
-        Help { tool: self, command }
+        Help {
+            tool: self,
+            command,
+            has_short_forms: false,
+        }
+    }
+
+    /// Like `help`, but for the name `ottla`.
+    pub fn short_help(&'static self, command: Option<&'static Usage>) -> Help {
+        Help {
+            has_short_forms: true,
+            ..self.help(command)
+        }
+    }
+}
+
+impl Subject {
+    pub const fn or(mut self, alternative: &'static str) -> Subject {
+        self.alternative = Some(alternative);
+        self
+    }
+
+    pub fn is_required(self) -> bool {
+        self.placeholder.starts_with('<')
+    }
+
+    pub fn is_repeated(self) -> bool {
+        self.placeholder.ends_with("...")
     }
 }
 
 impl OptionDeclaration {
+    pub const fn of(mut self, subject: Subject) -> OptionDeclaration {
+        self.subject = Some(subject);
+        self
+    }
+
+    pub const fn effect(mut self, effect: Effect) -> OptionDeclaration {
+        self.effect = effect;
+        self
+    }
+
     pub const fn required(mut self) -> OptionDeclaration {
         self.is_required = true;
         self
@@ -227,6 +336,16 @@ impl OptionDeclaration {
     /// The long name, then the short one.
     pub fn names(&self) -> impl Iterator<Item = &'static str> + use<> {
         std::iter::once(self.name()).chain(self.short_name())
+    }
+
+    /// Returns true if the option has this name, or is a deprecated name for that option.
+    pub fn stands_for(&self, name: &str) -> bool {
+        self.name() == name || self.about.strip_prefix("Deprecated name of ") == Some(name)
+    }
+
+    /// The placeholder of the value, such as `<ID>`. It is empty if the option has no value.
+    pub fn placeholder(&self) -> &'static str {
+        self.long_syntax().split_once(' ').map_or("", |(_, value)| value)
     }
 
     pub fn value(&self) -> Value {

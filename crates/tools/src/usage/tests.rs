@@ -2,18 +2,22 @@ use crate::commands::Arguments;
 use crate::options::Options;
 use crate::usage::help::WIDTH;
 use crate::usage::*;
-use crate::{OWN_TOOLS, TOOLS, features, storage};
+use crate::{OWN_TOOLS, SHORT_NAMES, TOOLS, features, short_forms, storage};
 use ottla_decisions::metadata::MetadataVersion;
 
 fn tools() -> impl Iterator<Item = &'static Usage> {
-    TOOLS.iter().map(|tool| tool.usage).chain([&storage::USAGE])
+    TOOLS
+        .iter()
+        .chain(SHORT_NAMES)
+        .map(|tool| tool.usage)
+        .chain([&storage::USAGE])
 }
 
 /// The help of each of Kafka's tools, and of each of their commands.
 fn helps() -> impl Iterator<Item = Help> {
     tools().flat_map(|tool| {
         let commands = tool.commands.iter().map(Some).chain([None]);
-        commands.map(|command| tool.help(command))
+        commands.flat_map(|command| [tool.help(command), tool.short_help(command)])
     })
 }
 
@@ -22,7 +26,7 @@ fn examples_in(help: &str, name: &str) -> Vec<Vec<String>> {
     let text = help.split_once("\nExamples:\n").expect(name).1.replace("\\\n", "");
     let lines = text.lines().filter(|line| !line.starts_with("  # "));
     let examples = Vec::from_iter(lines.map(|line| {
-        let words = line.split_once(&format!(" {name} ")).expect(line).1.split_whitespace();
+        let words = line.split_once(&format!(" {name}")).expect(line).1.split_whitespace();
         let words = words.take_while(|word| *word != "<");
         Vec::from_iter(words.map(|word| word.trim_matches(['\'', '"']).to_owned()))
     }));
@@ -52,6 +56,7 @@ fn check_declared_rules(tool: &Usage, options: &Options) {
 fn the_examples_of_kafkas_tools_are_valid() {
     for tool in tools() {
         for words in examples_in(&tool.help(None).to_string(), tool.name) {
+            let words = short_forms::tests::translated(tool, &words);
             let parsed = if !tool.commands.is_empty() {
                 Arguments::parse(tool, &words).map(drop).map_err(Into::into)
             } else if tool.options().any(|option| option.short_name() == Some("-h")) {
@@ -133,4 +138,18 @@ Examples:
   # Read
   ottla lamp --desk on -c white";
     assert_eq!(TOOL.help(TOOL.commands.first()).to_string(), expected);
+}
+
+#[test]
+fn each_subject_names_declared_options() {
+    for usage in helps().map(Help::subject) {
+        let subjects = usage.options().filter_map(|option| option.subject).chain(usage.subject);
+        for name in subjects.flat_map(|subject| subject.alternative.into_iter().chain([subject.option])) {
+            assert!(
+                usage.options().any(|option| option.name() == name),
+                "{}: {name}",
+                usage.name
+            );
+        }
+    }
 }
