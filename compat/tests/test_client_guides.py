@@ -162,7 +162,9 @@ class GuideNode(Node):
         super().start()
         if self.stores:
             section = (GUIDES / "overview.md").read_text().partition("## Permissions")[2].replace("\\\n", "")
-            for tool, options in re.findall(r"(?m)^ottla (\S+) .* admin\.properties (.*)", section):
+            for tool, options in re.findall(
+                r"(?m)^ottla (\S+) (.*?) +--bootstrap-server .* admin\.properties", section
+            ):
                 self.tool(tool, shlex.split(options))
             wait_until(lambda: "accounting" in self.tool("acls --list"), "the broker knows the ACLs")
 
@@ -187,6 +189,7 @@ class Project:
         (tmp_path / "bin/ottla").symlink_to(ottla())
         self.env = {
             "PATH": f"{tmp_path}/bin:{os.environ['PATH']}",
+            "OTTLA_BOOTSTRAP_SERVER": f"localhost:{node.port}",
             "KAFKA_PASSWORD": USER_PASSWORD,
             "PYTHONUNBUFFERED": 1,
             "JAVA_TOOL_OPTIONS": f"{JVM_OPTIONS} -Djava.io.tmpdir={tmp_path}",

@@ -93,9 +93,9 @@ def test_manual_has_every_page_with_working_links_and_search(tmp_path):
 def test_readme_example_prints_what_it_says():
     block = next(block for block in (ROOT / "README.md").read_text().split("```")[1::2] if "# prints: " in block)
     with Node(flags="--port $port") as broker:
-        commands = block.removeprefix("sh").replace(":9092", f":{broker.port}")
-        commands = commands.replace("target/release/ottla", str(ottla()))
-        assert run("sh -ec", [commands], timeout=60).stdout == block.split("# prints: ")[1]
+        commands = block.removeprefix("sh").replace("target/release/ottla", str(ottla()))
+        env = {"OTTLA_BOOTSTRAP_SERVER": broker.address}
+        assert run("sh -ec", [commands], env=env, timeout=60).stdout == block.split("# prints: ")[1]
 
 
 @pytest.mark.needs("openssl", "dpkg-deb")
@@ -212,6 +212,7 @@ class Machine(Process):
         unit = (package / "usr/lib/systemd/system/ottla.service").read_text()
         self.unit = unit.replace("/usr/bin/", f"{package}/usr/bin/")
         self.clean_env = ["env", "-i", f"HOME={home}", f"PATH={package}/usr/bin:{package}/bin"]
+        self.clean_env.append(f"OTTLA_BOOTSTRAP_SERVER=localhost:{port}")  # Stands for the default address.
         (home / "etc").mkdir()
         (home / "backups").mkdir()
         self.write_file("/etc/ottla/server.properties", (package / "etc/ottla/server.properties").read_text())

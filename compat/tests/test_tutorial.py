@@ -15,6 +15,8 @@ from harness import ROOT, Node, Process, Program, free_port, ottla, run, wait_fo
 STEP = re.compile(r"(?s)```\w+ terminal=(\d)\n(.*?)```\n(?:\n```text output=(once|soon)\n(.*?)```)?")
 # The tutorial says that it leaves these lines of the consumer out.
 OMITTED = ("The consumer rebalance protocol", "Processed a total of")
+# The pages use the default address, which a test cannot have.
+SERVER = "OTTLA_BOOTSTRAP_SERVER"
 
 
 @pytest.mark.needs("curl")
@@ -28,7 +30,7 @@ def test_tutorial_prints_what_it_says(tmp_path, enter, request):
     assert sum(2 if when else 1 for _, _, when, _ in steps) == text.count("```") // 2, "a block is not tested"
 
     (tmp_path / "ottla").symlink_to(ottla())
-    shell = enter(Program("terminal 2", env={"no_proxy": "*", "LC_ALL": "C"}))
+    shell = enter(Program("terminal 2", env={"no_proxy": "*", "LC_ALL": "C", SERVER: f"localhost:{port}"}))
     shell.spawn("bash", cwd=shell.dir, start_new_session=True)
     request.addfinalizer(shell.kill_group)  # Ends the consumers in the background, too.
     shell.send(f"exec 2>&1; PATH={tmp_path}:$PATH")
@@ -54,8 +56,9 @@ def test_quick_start_prints_what_it_says():
     assert steps
     with Node(flags="--port $port") as broker:
         for _, commands, _, expected in steps:
-            commands = commands.replace("ottla ", f"{ottla()} ").replace(":9092", f":{broker.port}")
-            assert mismatch(run("sh -ec", [f"exec 2>&1; {commands}"], timeout=60).stdout, expected) is None
+            commands = commands.replace("ottla ", f"{ottla()} ")
+            result = run("sh -ec", [f"exec 2>&1; {commands}"], env={SERVER: broker.address}, timeout=60)
+            assert mismatch(result.stdout, expected) is None
 
 
 def ask(shell, commands):
