@@ -152,7 +152,7 @@ fn a_tool_whose_login_is_refused_says_so() {
     let text = format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={login}\n");
     std::fs::write(&config, text).unwrap();
     let output = list_topics(Start::bare(), &broker, &config);
-    let said = String::from_utf8(output.stdout).unwrap();
+    let said = String::from_utf8(output.stderr).unwrap();
     assert!(
         said.contains("Authentication failed: Invalid username or password"),
         "{said}"
@@ -338,7 +338,7 @@ fn repeated_failed_logins_with_the_same_reason_are_logged_once() {
         );
     }
     let (_, said) = broker.stop();
-    let reason = "Failed authentication (Authentication failed: Invalid username or password)";
+    let reason = "Failed authentication (Invalid username or password)";
     assert_eq!(said.matches(reason).count(), 1, "{said}");
     assert_eq!(said.matches("Failed authentication").count(), 2, "{said}");
     assert!(!said.contains("guessed"), "{said}");

@@ -83,6 +83,17 @@ pub enum Part {
     File(FileRange),
 }
 
+impl Part {
+    /// Returns the number of bytes that the part adds to its message.
+    pub fn size(&self) -> usize {
+        match self {
+            Part::Own(bytes) => bytes.len(),
+            Part::Shared(bytes) => bytes.len(),
+            Part::File(range) => range.length as usize,
+        }
+    }
+}
+
 /// Encodes values, one after the other. `flexible` selects compact lengths (KIP-482).
 #[derive(Default)]
 pub struct Writer {

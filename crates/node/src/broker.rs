@@ -636,6 +636,7 @@ fn services(
         published: Arc::default(),
         live: watch::Sender::new(Arc::new(live)),
         unclean_elections: AtomicU64::new(0),
+        membership_times: Default::default(),
     });
     let controller = ControllerAccess::new(quorum, metadata.clone());
     let brokers = Arc::new(BrokerPool::new(

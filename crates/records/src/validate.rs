@@ -292,9 +292,7 @@ impl Check<'_> {
         let size = self.batch.size();
         let limit = self.rules.max_message_bytes;
         if self.origin == Origin::Client && size > limit as usize {
-            let message = format!(
-                "The record batch size in the append to {partition} is {size} bytes which exceeds the maximum configured value of {limit})."
-            );
+            let message = format!("a batch for {partition} has {size} bytes, which exceeds max.message.bytes={limit}");
             return Err(Rejection::new(ErrorCode::MessageTooLarge, message));
         }
         if !self.batch.is_intact() {
@@ -577,7 +575,7 @@ impl Check<'_> {
         let partition = self.partition;
         let limit = self.rules.max_message_bytes;
         let message = format!(
-            "Message batch size is at least {size} bytes in append to partition {partition} which exceeds the maximum configured size of {limit}."
+            "a recompressed batch for {partition} has at least {size} bytes, which exceeds max.message.bytes={limit}"
         );
         Err(Rejection::new(ErrorCode::MessageTooLarge, message))
     }

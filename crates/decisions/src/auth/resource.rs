@@ -103,6 +103,19 @@ pub enum Resource<'a> {
 }
 
 impl<'a> Resource<'a> {
+    /// Returns `None` for the type `Any`.
+    pub fn new(kind: ResourceType, name: &'a str) -> Option<Resource<'a>> {
+        match kind {
+            ResourceType::Any => None,
+            ResourceType::Cluster => Some(Resource::Cluster),
+            ResourceType::Topic => Some(Resource::Topic(name)),
+            ResourceType::Group => Some(Resource::Group(name)),
+            ResourceType::TransactionalId => Some(Resource::TransactionalId(name)),
+            ResourceType::DelegationToken => Some(Resource::DelegationToken(name)),
+            ResourceType::User => Some(Resource::User(name)),
+        }
+    }
+
     pub fn kind(self) -> ResourceType {
         match self {
             Resource::Cluster => ResourceType::Cluster,

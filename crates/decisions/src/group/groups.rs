@@ -133,9 +133,12 @@ impl Groups {
                 self.commit_from_outside(context, &client, &request),
             )),
             Command::CommitInTransaction(request) => Some(Reply::Commit(self.commit_in_transaction(context, &request))),
-            Command::FetchOffsets(request, stability) => {
-                Some(Reply::FetchOffsets(self.fetch(image, request, stability)))
-            }
+            Command::FetchOffsets(request, stability) => Some(Reply::FetchOffsets(self.fetch(
+                image,
+                request,
+                stability,
+                context.now(),
+            ))),
             Command::DeleteOffsets(request) => Some(Reply::DeleteOffsets(self.delete_offsets(context, request))),
             Command::TopicsDeleted(topics) => {
                 let deletion = Deletion::Of(topics, context.now());

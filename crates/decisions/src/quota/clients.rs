@@ -27,7 +27,12 @@ pub enum Use {
 }
 
 impl Use {
-    fn key(self) -> &'static str {
+    pub fn from_key(key: &str) -> Option<Use> {
+        let all = [Use::Produce, Use::Fetch, Use::Request, Use::Mutation];
+        all.into_iter().find(|what| what.key() == key)
+    }
+
+    pub fn key(self) -> &'static str {
         match self {
             Use::Produce => "producer_byte_rate",
             Use::Fetch => "consumer_byte_rate",
@@ -67,6 +72,8 @@ fn beginning(name: &str) -> CompactString {
 pub struct Quota {
     pub limit: f64,
     pub sharers: QuotaScope,
+    /// The entity for which the quota was set.
+    pub entity: QuotaEntity,
 }
 
 /// The most specific quota that applies to a client, or `None` if it has no limit.
@@ -95,7 +102,7 @@ pub fn quota(image: &Image, what: Use, user: &str, client_id: &str) -> Option<Qu
         let limit = *image.quota(&entity)?.get(what.key())?;
         // A default quota is not shared by all clients: each user or client id gets one of its own.
         let sharers = QuotaScope::new(of_user.as_ref().map(|_| user), of_id.as_ref().map(|_| client_id));
-        Some(Quota { limit, sharers })
+        Some(Quota { limit, sharers, entity })
     })
 }
 
@@ -103,13 +110,11 @@ pub fn quota(image: &Image, what: Use, user: &str, client_id: &str) -> Option<Qu
 pub fn of_address(image: &Image, address: IpAddr) -> Option<Quota> {
     image.quotas().next()?;
     let names = address_spellings(address).into_iter().map(Some).chain([None]);
-    let mut limits = names.filter_map(|name| {
-        let values = image.quota(&QuotaEntity::new([("ip".into(), name)]))?;
-        values.get("connection_creation_rate").copied()
-    });
-    Some(Quota {
-        limit: limits.next()?,
-        sharers: QuotaScope::new(Some(&address.to_string()), None),
+    names.into_iter().find_map(|name| {
+        let entity = QuotaEntity::new([("ip".into(), name)]);
+        let limit = *image.quota(&entity)?.get("connection_creation_rate")?;
+        let sharers = QuotaScope::new(Some(&address.to_string()), None);
+        Some(Quota { limit, sharers, entity })
     })
 }
 
@@ -307,6 +312,7 @@ mod tests {
     fn many_new_client_ids_do_not_make_the_broker_forget_heavy_clients() {
         let windows = Windows::new(11, 1);
         let of = |limit: f64, id: &str| Quota {
+            entity: QuotaEntity::new([]),
             limit,
             sharers: QuotaScope::new(None, Some(id)),
         };

@@ -493,7 +493,7 @@ fn check_segment_size(name: &str, bytes: u32, settings: &LogSettings) -> Result<
         return Ok(());
     }
     let message = format!(
-        "Message batch size is {bytes} bytes in append to partition {name}, which exceeds the maximum configured segment size of {}.",
+        "a batch for {name} has {bytes} bytes, which exceeds segment.bytes={}",
         settings.segment_bytes
     );
     Err(Rejection::new(ErrorCode::RecordListTooLarge, message))

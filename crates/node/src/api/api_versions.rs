@@ -39,6 +39,7 @@ pub async fn handle(
         let name = &request.client_software_name;
         let version = &request.client_software_version;
         cx.peer.reporter.name_software(name, version);
+        cx.peer.activity.set_software(name, version);
     }
     let image = metadata.image();
     // Clients before v4 cannot read a feature whose lowest supported level is 0, so they are not told of it.

@@ -1,7 +1,9 @@
 //! DescribeCluster (key 60, v0–2): the nodes that can be reached on this listener. These are either the brokers or the
-//! controllers (KIP-919).
+//! controllers (KIP-919). With a tagged field, a broker also describes its clients (`diagnostics.rs`).
 
-use crate::services::{ControllerAccess, Metadata};
+mod diagnostics;
+
+use crate::services::{Metadata, Services};
 use crate::session::context::Context;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
@@ -13,12 +15,8 @@ use ottla_types::ErrorCode;
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-pub async fn handle(
-    cx: &Context,
-    metadata: &Metadata,
-    controller: &ControllerAccess,
-    request: DescribeClusterRequest,
-) -> DescribeClusterResponse {
+pub async fn handle(cx: &Context, services: &Services, request: DescribeClusterRequest) -> DescribeClusterResponse {
+    let metadata = &services.metadata;
     // On a controller's listener the request needs Alter. On a broker's listener it needs no permission.
     if cx.peer.controller && !cx.allows(Operation::Alter, Resource::Cluster) {
         return DescribeClusterResponse {
@@ -36,7 +34,7 @@ pub async fn handle(
         CONTROLLERS => controllers(cx, &image),
         _ => brokers(cx, metadata, &image, request.include_fenced_brokers),
     };
-    let quorum = &controller.quorum;
+    let quorum = &services.controller.quorum;
     let controller = if here == CONTROLLERS {
         quorum.status().leader.unwrap_or(-1)
     } else {
@@ -52,6 +50,12 @@ pub async fn handle(
     };
     if request.ottla_include_membership && here == CONTROLLERS {
         response.ottla_membership = Some(Box::new(quorum.membership()));
+    }
+    if let Some(scope) = request.ottla_diagnostics {
+        match diagnostics::describe(cx, services, *scope).await {
+            Ok(diagnostics) => response.ottla_diagnostics = Some(Box::new(diagnostics)),
+            Err(error) => response.error_code = error.code(),
+        }
     }
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = if cx.allows(Operation::Describe, Resource::Cluster) {

@@ -12,6 +12,8 @@
 //! 3. Apply the quotas. A consumer that exceeds one gets an empty response with a throttle time.
 //! 4. Close the session, which remembers what the client was told.
 
+mod out_of_range;
+
 use crate::api_common::leaders::Leaders;
 use crate::replication::brokers::Brokers;
 use crate::replication::fetch::{ClusterView, FetchReader};
@@ -21,7 +23,7 @@ use crate::replication::foreign_followers::OWN_SUFFIX;
 use crate::replication::partition::{FetchIsolation, Follower, Quirks};
 use crate::replication::session::{Fetch, FetchKind, FetchPartition, Key, NO_SESSION, NewSession, SessionRequest};
 use crate::replication::sessionless::{MIN_PARTITIONS, PreviousFetch};
-use crate::services::{Metadata, Partitions};
+use crate::services::{Metadata, Partitions, Services};
 use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_decisions::auth::authorizer::Permissions;
@@ -50,12 +52,8 @@ const FIRST_WITH_IDS: i16 = 13;
 /// The result for each partition, in the order of the response.
 type Answers = Vec<(Key, PartitionData)>;
 
-pub async fn handle(
-    cx: &Context,
-    metadata: &Metadata,
-    partitions: &Partitions,
-    mut request: FetchRequest,
-) -> FetchResponse {
+pub async fn handle(cx: &Context, services: &Services, mut request: FetchRequest) -> FetchResponse {
+    let (metadata, partitions) = (&*services.metadata, &services.partitions);
     if let Some(response) = serve_repair(cx, partitions, &request) {
         return response;
     }
@@ -66,7 +64,7 @@ pub async fn handle(
         note_follower(cx, &partitions.replica_manager.brokers, follower.id);
     }
     if client.follower.is_none() && opening.is_sessionless() && opening.partitions.len() >= MIN_PARTITIONS {
-        return Box::pin(serve_again(cx, partitions, &mut client, &request, opening)).await;
+        return Box::pin(serve_again(cx, services, &mut client, &request, opening)).await;
     }
     let forgotten = if is_node { opening.forgotten.clone() } else { Vec::new() };
     let mut fetch = match partitions.sessions.open(partitions.clock.uptime(), opening) {
@@ -81,7 +79,7 @@ pub async fn handle(
     forgotten
         .into_iter()
         .for_each(|key| client.stop_following(partitions, &key));
-    let mut answers = match read_within_quotas(cx, partitions, &mut client, &request, &mut fetch).await {
+    let mut answers = match read_within_quotas(cx, services, &mut client, &request, &mut fetch).await {
         Ok(answers) => answers,
         Err(pause_ms) => return throttled_answer(partitions, fetch, pause_ms),
     };
@@ -109,18 +107,19 @@ pub async fn handle(
 /// Serves a consumer that names many partitions in each request.
 async fn serve_again(
     cx: &Context,
-    partitions: &Partitions,
+    services: &Services,
     client: &mut Client<'_>,
     request: &FetchRequest,
     opening: SessionRequest,
 ) -> FetchResponse {
+    let partitions = &services.partitions;
     let unkept = PreviousFetch::default();
     let previous = cx.peer.kept(PreviousFetch::default).unwrap_or(&unkept);
     let mut fetch = Fetch {
         kind: FetchKind::Sessionless,
         partitions: previous.repeat(opening.partitions),
     };
-    let mut news = match read_within_quotas(cx, partitions, client, request, &mut fetch).await {
+    let mut news = match read_within_quotas(cx, services, client, request, &mut fetch).await {
         Ok(news) => news,
         Err(pause_ms) => return throttled_answer(partitions, fetch, pause_ms),
     };
@@ -194,11 +193,12 @@ fn serve_repair(cx: &Context, partitions: &Partitions, request: &FetchRequest) -
 /// Reads the partitions. If the consumer exceeds a quota, the error is its throttle time in milliseconds.
 async fn read_within_quotas(
     cx: &Context,
-    partitions: &Partitions,
+    services: &Services,
     client: &mut Client<'_>,
     request: &FetchRequest,
     fetch: &mut Fetch,
 ) -> Result<Answers, i32> {
+    let partitions = &services.partitions;
     let config = client.metadata.config();
     let brokers = &partitions.replica_manager.brokers;
     let is_consumer = client.follower.is_none();
@@ -236,6 +236,9 @@ async fn read_within_quotas(
     } else {
         (reading.await, 0)
     };
+    if !read.out_of_range.is_empty() {
+        Box::pin(out_of_range::report(cx, services, read.out_of_range)).await;
+    }
     partitions.sessions.end_if_unusable(fetch, &read.answers, is_node);
     if !is_consumer {
         brokers.replication.bytes_out.add(read.bytes as u64);

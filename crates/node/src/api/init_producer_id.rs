@@ -7,6 +7,7 @@
 use crate::api_common::transactional_ids::{downgrade_fenced, producer_after};
 use crate::logging::TRANSACTIONS;
 use crate::services::{Coordination, Metadata};
+use crate::session::clients::event;
 use crate::session::context::Context;
 use ottla_decisions::auth::resource::{Operation, Resource, ResourceType};
 use ottla_decisions::controller::events::Actor;
@@ -14,6 +15,7 @@ use ottla_decisions::transaction::{Begin, Command, NO_EPOCH, NO_TIMEOUT, Produce
 use ottla_messages::init_producer_id_request::InitProducerIdRequest;
 use ottla_messages::init_producer_id_response::InitProducerIdResponse;
 use ottla_system::standard_error::caused_by;
+use ottla_types::protocol::client_event::ClientEventKind;
 use ottla_types::{ErrorCode, NO_PRODUCER_ID};
 use tracing::info;
 
@@ -58,6 +60,7 @@ async fn assign(
     };
     let Some(id) = request.transactional_id.clone() else {
         let id = coordinators.next_producer_id().await?;
+        cx.record_producer_id();
         return Ok(Producer { id, epoch: 0 });
     };
     if id.is_empty() {
@@ -87,6 +90,7 @@ async fn assign(
         }),
     ) = (held, begun)
     {
+        cx.record_event(event(ClientEventKind::TookOver, ""));
         let Actor {
             principal,
             address,

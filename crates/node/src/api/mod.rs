@@ -107,6 +107,7 @@ use crate::quorum::active_controller::Stopped;
 use crate::services::{Metadata, Services};
 use crate::session::access::Access;
 use crate::session::answer::Answer;
+use crate::session::clients::{ClientName, event};
 use crate::session::context::Context;
 use crate::session::memory;
 use crate::session::memory::LARGE_FRAME;
@@ -123,6 +124,7 @@ use ottla_messages::{Failing, Mentions, Message};
 use ottla_system::{Instant, Lane, aside};
 use ottla_types::ErrorCode;
 use ottla_types::protocol::any_request::{AnyAnswer, AnyRequest};
+use ottla_types::protocol::client_event::ClientEventKind;
 use ottla_types::protocol::header;
 use ottla_types::protocol::header::Prefix;
 use std::future::poll_fn;
@@ -246,7 +248,7 @@ macro_rules! apis {
 
 apis! {
     Broker produce(metadata, partitions, coordinators) produce_request::ProduceRequest 0..=13;
-    Broker fetch(metadata, partitions) fetch_request::FetchRequest 4..=18;
+    Broker fetch(services) fetch_request::FetchRequest 4..=18;
     Broker list_offsets(metadata, partitions) list_offsets_request::ListOffsetsRequest 1..=11;
     Broker metadata(metadata, controller) metadata_request::MetadataRequest 0..=13;
     Both sasl_handshake() sasl_handshake_request::SaslHandshakeRequest 0..=1;
@@ -282,7 +284,7 @@ apis! {
     Both alter_user_scram_credentials(controller) alter_user_scram_credentials_request::AlterUserScramCredentialsRequest 0..=0;
     Both describe_quorum(controller) describe_quorum_request::DescribeQuorumRequest 0..=2;
     Both update_features(controller) update_features_request::UpdateFeaturesRequest 0..=2;
-    Both describe_cluster(metadata, controller) describe_cluster_request::DescribeClusterRequest 0..=2;
+    Both describe_cluster(services) describe_cluster_request::DescribeClusterRequest 0..=2;
     Broker describe_producers(metadata, partitions) describe_producers_request::DescribeProducersRequest 0..=0;
     Broker describe_transactions(metadata, coordinators) describe_transactions_request::DescribeTransactionsRequest 0..=0;
     Broker list_transactions(coordinators) list_transactions_request::ListTransactionsRequest 0..=2;
@@ -646,22 +648,21 @@ const MAX_LOGGED_ID: usize = 100;
 fn warn_of_version(services: &Services, peer: &Peer, api: &Api, version: i16, frame: &Bytes) {
     let client_id = header::client_id(&mut Reader::new(frame.clone()), false).ok().flatten();
     let client_id: String = client_id.unwrap_or_default().chars().take(MAX_LOGGED_ID).collect();
-    let warnings = &services.process.warnings;
-    let address = peer.address;
-    if !warnings.admit(Instant::now(), (address.ip(), api.key), (&client_id, version)) {
+    let (first, last) = (api.first_served, api.versions(&services.metadata).1);
+    let name = name_of(api.key);
+    let reason = format!("{name} version {version} is not supported, only versions {first} to {last}");
+    let (client, now) = (ClientName::of(peer, Some(&client_id)), Instant::now());
+    let closed = event(ClientEventKind::Disconnected, &reason);
+    services.request_log.clients.note_event(client, closed, now);
+    let (warnings, address) = (&services.process.warnings, peer.address);
+    if !warnings.admit(now, (address.ip(), api.key), (&client_id, version)) {
         return;
     }
-    let name = name_of(api.key);
-    let first = api.first_served;
-    let last = api.versions(&services.metadata).1;
     let remedy = if version < first {
         "Kafka 4.0 removed the older ones. Upgrade the client, or set the Kafka version in its configuration to 2.1.0 \
          or later (kafka_version in Telegraf's consumer, Version in Sarama)."
     } else {
         "Let the client negotiate versions, set an older Kafka version in its configuration, or upgrade this broker."
     };
-    tracing::warn!(
-        "Closing the connection of client {client_id:?} at {address}: {name} version {version} is not supported, only \
-         versions {first} to {last}. {remedy}"
-    );
+    tracing::warn!("Closing the connection of client {client_id:?} at {address}: {reason}. {remedy}");
 }

@@ -141,6 +141,10 @@ async fn fetch(
     }
     let mut unknown = Vec::new();
     let wants_all = asked.topics.is_none();
+    // A consumer names its partitions, even if it does not join the group. Tools ask for all offsets.
+    if !wants_all {
+        cx.record_group(&group_id);
+    }
     if let Some(topics) = &mut asked.topics {
         if by_id {
             unknown = without_unknown(&image, topics);

@@ -506,6 +506,11 @@ impl Appender<'_> {
         let (appended, uncommitted) = appended.map_err(|rejection| {
             partition.traffic.failed_to_produce.add(1);
             partition.note_refusal(&rejection);
+            let reason = rejection
+                .records
+                .first()
+                .map_or(&rejection.message, |record| &record.message);
+            self.cx.explain_failure(rejection.code, &partition.topic, reason);
             Refusal::new(rejection, partition.log_start())
         })?;
         // An idempotent producer has sent this batch before. It gets the offsets of that time, and nothing was written.

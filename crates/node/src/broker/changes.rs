@@ -103,6 +103,10 @@ impl Changed {
 impl ImageListener for Changed {
     fn on_change(&self, image: &Arc<Image>, changes: &Changes) {
         self.count_unclean_elections(image, changes);
+        let (metadata, uptime) = (&self.services.metadata, self.services.process.clock.uptime());
+        metadata
+            .membership_times
+            .note_change(&metadata.image(), image, changes, uptime);
         let own = [
             ConfigResource::all_brokers(),
             ConfigResource::broker(self.services.metadata.node_id),

@@ -12,10 +12,11 @@ use crate::net::connection_limits::{Admission, Quotas};
 use crate::net::disconnect::Departure;
 use crate::net::pending_responses::PendingResponses;
 use crate::net::responses::Responses;
-use crate::net::{overflow, send};
+use crate::net::{note_closed, overflow, send};
 use crate::services::Services;
 use crate::session::access::Access;
 use crate::session::authentication::{Authentication, LoginStep, Session};
+use crate::session::clients::{ClientName, event};
 use crate::session::memory::LARGE_FRAME;
 use crate::session::outcome::Outcome;
 use crate::session::peer::Peer;
@@ -28,6 +29,7 @@ use ottla_system::standard_error::caused_by;
 use ottla_system::{Instant, Turns, has_peer_closed};
 use ottla_tls::Stream;
 use ottla_types::clock::milliseconds;
+use ottla_types::protocol::client_event::ClientEventKind;
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
@@ -223,10 +225,12 @@ impl Connection {
                 } else {
                     ""
                 };
-                caused_by(self.peer.address.ip(), || {
-                    warn!(peer = %self.peer.address,
-                        "closing: a request of {size} bytes; the allowed size is 0 to {max}{guess}");
-                });
+                let reason = format!("a request of {size} bytes; the allowed size is 0 to {max}{guess}");
+                caused_by(
+                    self.peer.address.ip(),
+                    || warn!(peer = %self.peer.address, "closing: {reason}"),
+                );
+                note_closed(&self.services, &self.peer, ClientEventKind::Disconnected, &reason);
             }
             Err(CloseReason::Unfinished) => caused_by(self.peer.address.ip(), || {
                 warn!(peer = %self.peer.address,
@@ -287,6 +291,8 @@ impl Connection {
                         sleep(delay).await;
                     }
                     self.count(success);
+                    let name = ClientName::of(&session.peer, authentication.client_id.as_deref());
+                    self.peer.activity.identify(name, |_| {});
                     self.send_until(deadline, parts).await?;
                     return Ok(Some(session));
                 }
@@ -313,6 +319,12 @@ impl Connection {
         let (peer, listener) = (self.peer.address, &self.peer.listener);
         let user = Some(login.claimed.as_str()).filter(|user| !user.is_empty());
         let client_id = login.client_id.as_deref();
+        let name = ClientName::new(&login.claimed, peer.ip(), client_id);
+        let failure = event(ClientEventKind::AuthenticationFailed, reason);
+        self.services
+            .request_log
+            .clients
+            .note_event(name, failure, Instant::now());
         let warnings = &self.services.process.warnings;
         if warnings.admit(Instant::now(), peer.ip(), (reason, user)) {
             warn!(%peer, %listener, user, client_id, "Failed authentication ({reason})")
@@ -360,7 +372,9 @@ impl Connection {
             if departure.is_abandoned(self.stream.socket(), clock) {
                 return Ok(self.send(&mut unsent).await?);
             }
-            self.place.used();
+            let now = Instant::now();
+            self.place.used(now);
+            peer.activity.note_request(4 + frame.len(), now);
             if let Some(held) = &session {
                 // Re-authentication (KIP-368): the client begins a new login on the open connection before its session
                 // expires.
@@ -458,6 +472,7 @@ impl Connection {
     }
 
     fn write(&self, parts: Vec<Part>) -> impl Future<Output = io::Result<()>> {
+        self.peer.activity.note_response(parts.iter().map(Part::size).sum());
         let unread = &self.services.process.unread;
         send::send(&self.stream, parts, self.limits.idle, unread, self.peer.read_priority())
     }

@@ -362,7 +362,7 @@ impl Quotas {
         state.close_idle_connections();
         let connection = Arc::new(OpenConnection {
             listener: listener.clone(),
-            last_used: AtomicU64::new(self.now()),
+            last_used: AtomicU64::new(self.nanos_at(Instant::now())),
             leave: Notify::new(),
         });
         state.next_id += 1;
@@ -378,8 +378,8 @@ impl Quotas {
     }
 
     /// Nanoseconds since `began`, the unit of `OpenConnection::last_used`.
-    fn now(&self) -> u64 {
-        u64::try_from(self.began.elapsed().as_nanos()).unwrap_or(u64::MAX)
+    fn nanos_at(&self, time: Instant) -> u64 {
+        u64::try_from(time.duration_since(self.began).as_nanos()).unwrap_or(u64::MAX)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -428,9 +428,11 @@ pub struct ConnectionSlot {
 
 impl Admission {
     /// Records that a request has arrived. Connections that were idle for longest are closed first.
-    pub fn used(&self) {
+    pub fn used(&self, now: Instant) {
         if let Admission::Within(slot) = self {
-            slot.connection.last_used.store(slot.quotas.now(), Ordering::Relaxed);
+            slot.connection
+                .last_used
+                .store(slot.quotas.nanos_at(now), Ordering::Relaxed);
         }
     }
 

@@ -10,6 +10,7 @@ use crate::net::budget::{Budget, DefaultBudgets};
 use crate::net::buffers::Buffers;
 use crate::net::connection::{Connection, Limits};
 use crate::net::connection_limits::{Admission, Quotas};
+use crate::net::note_closed;
 use crate::net::overflow;
 use crate::services::Services;
 use crate::session::logins::Outcome;
@@ -18,6 +19,7 @@ use ottla_security::tls;
 use ottla_system::locks::Mutex;
 use ottla_system::{Container, Instant, Tasks, TcpListener, TcpStream, Turns, yield_briefly};
 use ottla_tls::Stream;
+use ottla_types::protocol::client_event::ClientEventKind;
 use std::collections::VecDeque;
 use std::io;
 use std::net::IpAddr;
@@ -118,6 +120,8 @@ async fn serve_connection(
         authenticates: listener.authenticates,
         turns: listener.turns.clone(),
     };
+    let clients = &services.request_log.clients;
+    let _tracked = (!listener.controller).then(|| clients.track(connection.peer.activity.clone()));
     let open = &services.process.connections;
     let stream = Arc::downgrade(&connection.stream);
     open.track(stream, !listener.controller, pin!(connection.serve(&listener.quotas)))
@@ -160,6 +164,8 @@ pub async fn serve(
         };
         let mut peer = Peer::new(address, listener.name.clone(), listener.controller);
         if let Some(pause) = services.security.usage.too_often(peer.address.ip()) {
+            let reason = "its address exceeds the quota connection_creation_rate";
+            note_closed(&services, &peer, ClientEventKind::Disconnected, reason);
             // Hold the connection for a while before it is closed: a client that is refused at once reconnects at once.
             if connections.len() < MAX_HELD.min(listener.quotas.beside()) {
                 connections.spawn(async move {
@@ -174,6 +180,8 @@ pub async fn serve(
             _ = stop.wait_for(|stopping| *stopping) => break,
         };
         let Some(place) = place else {
+            let reason = "its address has reached max.connections.per.ip";
+            note_closed(&services, &peer, ClientEventKind::Disconnected, reason);
             continue;
         };
         if let Some(own_address) = stream.local_addr().ok().filter(|_| listener.anywhere) {
@@ -253,6 +261,8 @@ async fn enter(
         if !gone {
             services.security.logins.count(&listener.name, Outcome::Failed);
             audit_handshake(services, peer, Some(error));
+            let reason = format!("the TLS handshake failed: {error}");
+            note_closed(services, peer, ClientEventKind::AuthenticationFailed, &reason);
         }
         if !gone && listener.refused.should_log(peer.address.ip(), error.to_string()) {
             warn!(peer = %peer.address, listener = %peer.listener, "closing: the TLS handshake failed: {error}")

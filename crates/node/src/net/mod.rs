@@ -17,3 +17,15 @@ mod overflow;
 mod pending_responses;
 mod responses;
 pub mod send;
+
+use crate::services::Services;
+use crate::session::clients::event;
+use crate::session::peer::Peer;
+use ottla_system::Instant;
+use ottla_types::protocol::client_event::ClientEventKind;
+
+/// Remembers why this broker has closed a connection. If the client has sent no request, only its address is known.
+fn note_closed(services: &Services, peer: &Peer, kind: ClientEventKind, reason: &str) {
+    let clients = &services.request_log.clients;
+    clients.note_event(peer.activity.name(), event(kind, reason), Instant::now());
+}

@@ -9,13 +9,14 @@ use crate::replication::session::Key;
 use crate::replication::waiters::{Counted, Waiters};
 use crate::reset_memory::marker_at;
 use bytes::Bytes;
+use compact_str::CompactString;
 use ottla_decisions::auth::authorizer::Permissions;
 use ottla_messages::fetch_response::PartitionData;
 use ottla_messages::writer::Records;
 use ottla_system::Instant;
 use ottla_types::clock::Uptime;
-use ottla_types::{ErrorCode, NodeId, Uuid};
-use std::ops::RangeInclusive;
+use ottla_types::{ErrorCode, NodeId, Offset, PartitionId, Uuid};
+use std::ops::{Range, RangeInclusive};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
@@ -36,6 +37,9 @@ const MAX_MISFITS: u32 = 4;
 
 /// For this long, an unknown partition may only mean that two brokers apply a metadata change at different times.
 const MAX_METADATA_SKEW_MS: i64 = 2_000;
+
+/// Limit for `Read::out_of_range`.
+const MAX_OUT_OF_RANGE: usize = 16;
 
 /// Wakes a fetch without making a partition due.
 const NO_SLOT: usize = usize::MAX;
@@ -87,6 +91,14 @@ pub struct FetchReader<'a> {
     pub remote_max_wait: Duration,
 }
 
+/// A fetch offset that is outside of its log.
+pub struct OutOfRange {
+    pub topic: CompactString,
+    pub partition: PartitionId,
+    pub offset: Offset,
+    pub log: Range<Offset>,
+}
+
 /// The result of reading the due partitions once.
 #[derive(Default)]
 pub struct Read {
@@ -97,6 +109,8 @@ pub struct Read {
     pub throttled: usize,
     /// Whether some of those bytes are for a replica that is not in sync.
     pub is_throttled_catch_up: bool,
+    /// The first partitions in which a consumer has asked for an offset that the log does not have.
+    pub out_of_range: Vec<OutOfRange>,
     /// How many partitions wait for records from remote storage, and whether any has got some.
     remote_loads: u32,
     has_remote: bool,
@@ -110,6 +124,20 @@ pub struct Read {
     awaits_metadata: bool,
     /// See `ReadRequest::reports`.
     reports: bool,
+}
+
+impl Read {
+    #[cold]
+    fn note_out_of_range(&mut self, partition: &Partition, offset: Offset) {
+        if self.out_of_range.len() < MAX_OUT_OF_RANGE {
+            self.out_of_range.push(OutOfRange {
+                topic: partition.topic.clone(),
+                partition: partition.index,
+                offset,
+                log: partition.log_start()..partition.log().end_offset(),
+            });
+        }
+    }
 }
 
 impl FetchReader<'_> {
@@ -282,6 +310,9 @@ impl FetchReader<'_> {
                 Err(error) => (Err(error), None),
             },
         };
+        if let (Err(ErrorCode::OffsetOutOfRange), Some(partition), None) = (&answer, &partition, request.follower) {
+            read.note_out_of_range(partition, request.wanted.offset);
+        }
         // As in Kafka, `aborted_transactions` is null if reading failed, and empty if the request failed before that.
         let answer = answer.unwrap_or_else(|error| PartitionData {
             aborted_transactions: None,

@@ -226,21 +226,18 @@ impl PartitionState {
         }
     }
 
-    /// Refuses an append with acks=all if the ISR is smaller than `min.insync.replicas`. The message is worded as in
-    /// Kafka.
+    /// Refuses an append with acks=all if the ISR is smaller than `min.insync.replicas`.
     pub(super) fn check_enough_in_sync(&self) -> Result<(), Rejection> {
         let Some(leader) = &self.leader else { return Ok(()) };
         let checked = leader.lock().check_enough_in_sync(self.isr_settings());
         checked.map_err(|few| {
             let isr: Vec<String> = few.isr.iter().map(NodeId::to_string).collect();
             let message = format!(
-                "The size of the current ISR : {} is insufficient to satisfy the min.isr requirement of {} for partition {}-{}, \
-                 live replica(s) broker.id are : Set({})",
-                few.isr.len(),
-                few.needed,
+                "{}-{} has the in-sync replicas {}, but needs {}",
                 self.log.topic(),
                 self.log.partition(),
                 isr.join(", "),
+                few.needed,
             );
             Rejection::new(ErrorCode::NotEnoughReplicas, message)
         })

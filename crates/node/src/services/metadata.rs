@@ -2,6 +2,7 @@
 
 use crate::quorum::metadata_log::MetadataLog;
 use crate::quorum::observer::Published;
+use crate::services::membership_times::MembershipTimes;
 use crate::session::peer::Peer;
 use compact_str::CompactString;
 use ottla_config::{BrokerConfig, LiveConfig, Properties};
@@ -26,6 +27,7 @@ pub struct Metadata {
     pub live: watch::Sender<Arc<LiveConfig>>,
     /// Number of unclean leader elections since this node started.
     pub unclean_elections: AtomicU64,
+    pub membership_times: MembershipTimes,
 }
 
 impl Metadata {

@@ -5,6 +5,7 @@
 mod controller;
 mod coordinators;
 mod limits;
+mod membership_times;
 mod metadata;
 mod partitions;
 

@@ -11,13 +11,14 @@ use crate::quorum::observer::Published;
 use crate::session::context::Context;
 use crate::session::peer::Peer;
 use compact_str::CompactString;
-use ottla_decisions::auth::authorizer::{Authorizer, Permissions, Requester};
+use ottla_decisions::auth::authorizer::{Authorizer, Permissions, Requester, Rule};
 use ottla_decisions::auth::resource::{Operation, Resource, ResourceType};
 use ottla_decisions::controller::{Action, Rights};
 use ottla_decisions::metadata::{ConfigResource, Image, ResourceKind};
+use ottla_messages::describe_cluster_response::Denial;
 use ottla_system::standard_error::caused_by;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use tracing::{debug, info, trace};
 
 /// The permissions of one client, according to the ACLs at the time of its request.
@@ -29,6 +30,7 @@ pub struct Access {
     api: &'static str,
     /// Number of refusals for this request.
     denied: AtomicUsize,
+    first_denial: OnceLock<Denial>,
     audit_log: AuditLog,
     /// Only set if the audit log is on.
     client_id: Option<CompactString>,
@@ -88,6 +90,7 @@ impl Access {
             requester,
             api,
             denied: AtomicUsize::new(0),
+            first_denial: OnceLock::new(),
             audit_log: AuditLog::default(),
             client_id: None,
         }
@@ -121,6 +124,12 @@ impl Access {
             )
         };
         if !allows && asked == AccessKind::Use {
+            self.first_denial.get_or_init(|| Denial {
+                operation: operation.code(),
+                resource_type: resource.kind().code(),
+                resource: resource.name().into(),
+                is_by_deny_rule: matches!(rule, Rule::Acl(_)),
+            });
             audit!(
                 self.audit_log,
                 AuditEvent::AccessDenied,
@@ -228,6 +237,11 @@ impl Context {
 }
 
 impl Access {
+    /// Returns the first operation that the client asked for and was denied.
+    pub fn first_denial(&self) -> Option<&Denial> {
+        self.first_denial.get()
+    }
+
     /// Whether to show a topic in a list. A refusal is not logged, because the client did not name the topic.
     pub fn may_see(&self, topic: &str) -> bool {
         self.would_allow(Operation::Describe, Resource::Topic(topic))

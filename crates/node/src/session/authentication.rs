@@ -401,8 +401,9 @@ impl LoginError {
     /// A failure whose reason the client may see.
     fn visible_to_client(reason: String) -> LoginError {
         LoginError {
-            client_message: reason.clone(),
-            reason,
+            // The log line already begins with these words.
+            reason: reason.trim_start_matches("Authentication failed: ").to_owned(),
+            client_message: reason,
         }
     }
 
@@ -413,7 +414,7 @@ impl LoginError {
             "Authentication failed during {prefix}authentication due to invalid credentials with SASL mechanism {mechanism}"
         );
         LoginError {
-            reason: format!("{client_message}: {reason}"),
+            reason: format!("{mechanism}: {reason}"),
             client_message,
         }
     }

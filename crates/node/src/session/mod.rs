@@ -1,11 +1,13 @@
 //! The client at the other end of a connection: who it is, what it may do, and how much of this node it may use.
 //!
 //! Begin with `peer`, which lives as long as the connection, and `context`, which a handler gets with each request.
-//! `access` and `throttle` add methods to that `Context`, for ACLs and for quotas.
+//! `access` and `throttle` add methods to that `Context`, for ACLs and for quotas. `clients` remembers the traffic and
+//! the errors of each client.
 
 pub(crate) mod access;
 pub(crate) mod answer;
 pub(crate) mod authentication;
+pub(crate) mod clients;
 pub(crate) mod connections;
 pub(crate) mod context;
 #[cfg(feature = "gssapi")]

@@ -1,5 +1,6 @@
 //! The client at the other end of a connection, and what this broker remembers of it.
 
+use crate::session::clients::Activity;
 use crate::session::refused_batches::RefusedBatches;
 use crate::session::telemetry::Reporter;
 use ottla_decisions::metadata::Endpoint;
@@ -35,6 +36,8 @@ pub struct Peer {
     is_follower: Arc<AtomicBool>,
     /// State of this client's telemetry.
     pub reporter: Arc<Reporter>,
+    /// The traffic of this connection.
+    pub activity: Arc<Activity>,
     /// The batches that this client will send again.
     pub refused_batches: Arc<RefusedBatches>,
     /// Values of handlers, one for each type. They are dropped when the connection ends.
@@ -59,6 +62,7 @@ impl Peer {
             follower_fetch: Arc::default(),
             is_follower: Arc::default(),
             reporter: Arc::default(),
+            activity: Arc::new(Activity::new(address.ip().to_canonical())),
             refused_batches: Arc::default(),
             kept: Arc::default(),
             advertised: None,

@@ -1,23 +1,33 @@
 //! Reports the errors of requests, and on demand logs each request.
 //!
 //! Errors are counted for `/metrics`. Those that a healthy client does not get are also logged, once in a while for
-//! each client. Lines contain only what `Mention` has, so they have no records and no credentials.
+//! each client, and remembered for `ottla doctor`. Lines contain only what `Mention` has, so they have no records and
+//! no credentials.
+
+mod failures;
 
 use crate::logging::REQUESTS;
 use crate::logging::audit::AuditLog;
 use crate::quorum::observer::Published;
+use crate::session::clients::Clients;
 use crate::session::context::Context;
 use crate::session::recent_warnings::RecentWarnings;
 use arc_swap::ArcSwap;
 use compact_str::{CompactString, ToCompactString};
 use ottla_config::BrokerConfig;
 use ottla_decisions::auth::resource::{Operation, Resource};
+use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use ottla_messages::fetch_request::FetchRequest;
+use ottla_messages::heartbeat_request::HeartbeatRequest;
+use ottla_messages::init_producer_id_request::InitProducerIdRequest;
+use ottla_messages::join_group_request::JoinGroupRequest;
+use ottla_messages::produce_request::ProduceRequest;
 use ottla_messages::share_fetch_request::ShareFetchRequest;
+use ottla_messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
+use ottla_messages::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
 use ottla_messages::{Mention, Mentions, Message};
 use ottla_system::Instant;
 use ottla_system::locks::Mutex;
-use ottla_system::standard_error::caused_by;
 use ottla_types::clock::milliseconds;
 use ottla_types::{ErrorCode, NodeId, Uuid};
 use std::collections::BTreeMap;
@@ -26,6 +36,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tracing::{Level, enabled, info};
 
+/// The logger of failed requests.
+const FAILURES: &str = module_path!();
 /// A line names this many topics of a request.
 const MAX_TOPICS: usize = 10;
 /// For one principal at one address. On a laptop, all applications share these.
@@ -58,8 +70,18 @@ const ROUTINE_ERRORS: &[ErrorCode] = &[
     ErrorCode::UnstableOffsetCommit,
 ];
 
+/// The requests with which a client takes part in a group. Administrators name groups in other requests.
+const MEMBER_APIS: [i16; 5] = [
+    JoinGroupRequest::KEY,
+    HeartbeatRequest::KEY,
+    ConsumerGroupHeartbeatRequest::KEY,
+    ShareGroupHeartbeatRequest::KEY,
+    StreamsGroupHeartbeatRequest::KEY,
+];
+
 /// The request log and the error counts of a node.
 pub struct RequestLog {
+    pub clients: Arc<Clients>,
     is_enabled: AtomicBool,
     filter: ArcSwap<Filter>,
     /// How often responses had an error, by API key and error code.
@@ -90,6 +112,15 @@ pub struct Report {
     details: Option<Arc<Details>>,
     /// An error that is no failure in this response.
     routine_error: OnceLock<ErrorCode>,
+    explanation: OnceLock<Box<Explanation>>,
+}
+
+/// What the handler knows about the first error of a request, beyond what the response says.
+#[derive(Clone)]
+struct Explanation {
+    error: ErrorCode,
+    topic: CompactString,
+    reason: String,
 }
 
 struct Details {
@@ -112,7 +143,8 @@ enum Topic {
 /// The errors in a response.
 #[derive(Default)]
 struct Errors {
-    counts: BTreeMap<i16, u64>,
+    /// How often each error occurs, and in which topics.
+    by_code: BTreeMap<i16, (u64, Topics)>,
     topics: Topics,
 }
 
@@ -124,6 +156,7 @@ impl RequestLog {
         name_of: fn(i16) -> &'static str,
     ) -> RequestLog {
         let log = RequestLog {
+            clients: Arc::default(),
             is_enabled: AtomicBool::new(false),
             filter: ArcSwap::default(),
             errors: Mutex::default(),
@@ -161,6 +194,7 @@ impl RequestLog {
             transactional_id: None,
             details: None,
             routine_error: OnceLock::new(),
+            explanation: OnceLock::new(),
         }
     }
 
@@ -169,15 +203,16 @@ impl RequestLog {
             && (self.filter.load().client_id.as_deref()).is_none_or(|wanted| Some(wanted) == client_id)
     }
 
-    fn names(&self, Topics(topics): &Topics) -> Option<String> {
-        let image = self.published.image();
-        let name = |topic: &Topic| match topic {
+    fn name(&self, topic: &Topic) -> CompactString {
+        match topic {
             Topic::Name(name) => name.clone(),
-            Topic::Id(id) => image
-                .topic_by_id(*id)
+            Topic::Id(id) => (self.published.image().topic_by_id(*id))
                 .map_or_else(|| id.to_compact_string(), |topic| topic.name.clone()),
-        };
-        let mut names = Vec::from_iter(topics.iter().take(MAX_TOPICS).map(name));
+        }
+    }
+
+    fn names(&self, Topics(topics): &Topics) -> Option<String> {
+        let mut names = Vec::from_iter(topics.iter().take(MAX_TOPICS).map(|topic| self.name(topic)));
         names.extend((topics.len() > MAX_TOPICS).then(|| "...".into()));
         (!names.is_empty()).then(|| names.join(","))
     }
@@ -220,6 +255,40 @@ impl Context {
                 worked: Mutex::default(),
             })
         });
+        let is_frequent = matches!(self.prefix.key, ProduceRequest::KEY | FetchRequest::KEY);
+        if !is_frequent || self.peer.activity.take_sample() {
+            self.identify_client(request);
+        }
+    }
+
+    /// Updates what `ottla clients` shows about this connection.
+    #[inline(never)]
+    fn identify_client(&self, request: &dyn Mentions) {
+        let (key, report) = (self.prefix.key, &self.report);
+        let mut written = Topics::default();
+        if key == ProduceRequest::KEY {
+            request.mentions(&mut |mention| written.add(Topic::of(mention)));
+        }
+        let written = Vec::from_iter(written.0.iter().map(|topic| report.log.name(topic)));
+        let is_node = self.is_between_nodes();
+        self.peer.activity.identify(self.client_name(), |details| {
+            details.is_node = is_node;
+            details.written_topics.extend(written);
+            if MEMBER_APIS.contains(&key) {
+                details.groups.extend(&report.group);
+            }
+            if matches!(key, InitProducerIdRequest::KEY | ProduceRequest::KEY) {
+                details.transactional_ids.extend(&report.transactional_id);
+            }
+        });
+    }
+
+    /// Gives the reason for an error in the response, for the log and for `ottla doctor`. Only the first call counts.
+    pub fn explain_failure(&self, error: ErrorCode, topic: &str, reason: &str) {
+        self.report.explanation.get_or_init(|| {
+            let (topic, reason) = (topic.into(), reason.to_owned());
+            Box::new(Explanation { error, topic, reason })
+        });
     }
 
     /// Call this once for each response, even if it is not sent.
@@ -230,18 +299,14 @@ impl Context {
     }
 
     fn log_response(&self, response: &dyn Mentions) {
-        let mut errors = Errors::of(response);
+        let errors = Errors::of(response);
         let log = &self.report.log;
-        for (code, count) in &errors.counts {
+        for (code, (count, _)) in &errors.by_code {
             *log.errors.lock().entry((self.prefix.key, *code)).or_default() += count;
         }
         let details = self.report.details.as_deref();
-        if !details.is_some_and(|details| self.log_request(details, &errors)) {
-            if let Some(routine) = self.report.routine_error.get() {
-                errors.counts.remove(&routine.code());
-            }
-            self.log_failure(&errors);
-        }
+        let is_logged = details.is_some_and(|details| self.log_request(details, &errors));
+        self.report_failures(&errors, is_logged);
     }
 
     /// Returns whether the request log has taken the request.
@@ -257,7 +322,7 @@ impl Context {
         let is_fetch = matches!(self.prefix.key, FetchRequest::KEY | ShareFetchRequest::KEY);
         let filter = log.filter.load();
         let is_selected = (!filter.failed && filter.slow.is_none())
-            || (filter.failed && !errors.counts.is_empty())
+            || (filter.failed && !errors.by_code.is_empty())
             || filter
                 .slow
                 .is_some_and(|slow| slow <= if is_fetch { worked } else { total });
@@ -267,7 +332,7 @@ impl Context {
         let ms = |time: Duration| time.as_micros() as f64 / 1000.0;
         info!(
             target: REQUESTS,
-            api = (log.name_of)(self.prefix.key),
+            api = self.api_name(),
             version = self.prefix.version,
             correlation_id = self.prefix.correlation_id,
             topics = log.names(&details.topics).or_else(|| log.names(&errors.topics)),
@@ -288,48 +353,27 @@ impl Context {
         true
     }
 
-    fn log_failure(&self, errors: &Errors) {
-        let Report {
-            log,
-            group,
-            transactional_id,
-            ..
-        } = &self.report;
-        let mut codes = errors.counts.keys().map(|code| ErrorCode::from_code(*code));
-        let Some(error) = codes.find(|error| !ROUTINE_ERRORS.contains(error)) else {
-            return;
-        };
-        if self.is_between_nodes() {
-            return;
+    /// Records the errors that are not routine. They are also logged, unless the request log has the request.
+    fn report_failures(&self, errors: &Errors, is_logged: bool) {
+        let log = &self.report.log;
+        for (code, (_, topics)) in &errors.by_code {
+            let error = ErrorCode::from_code(*code);
+            // The handler of Fetch reports this error itself, with the offsets.
+            let is_reported = (self.prefix.key, error) == (FetchRequest::KEY, ErrorCode::OffsetOutOfRange);
+            if is_reported || ROUTINE_ERRORS.contains(&error) || self.report.routine_error.get() == Some(&error) {
+                continue;
+            }
+            let first_topic = topics.0.first().map(|topic| log.name(topic));
+            let failure = self.describe_failure(error, &first_topic.unwrap_or_default());
+            // The request log does not have the reason.
+            if self.record_failure(&failure) && !(is_logged && failure.reason.is_empty()) {
+                self.log_failure(&failure, log.names(topics).as_deref());
+            }
         }
-        let (principal, address) = (self.peer.principal.to_string(), self.peer.address.ip());
-        let topics = log.names(&errors.topics);
-        let source = (&principal, address);
-        let detail = (
-            &self.client_id,
-            self.prefix.key,
-            error,
-            &topics,
-            group,
-            transactional_id,
-        );
-        if !log.logged_errors.admit(Instant::now(), source, detail) {
-            return;
-        }
-        caused_by(source, || {
-            info!(
-                error = error.name(),
-                api = (log.name_of)(self.prefix.key),
-                topics,
-                group = group.as_deref(),
-                transactional_id = transactional_id.as_deref(),
-                request_bytes = self.size,
-                principal,
-                %address,
-                client_id = self.client_id.as_deref(),
-                "Request failed"
-            );
-        });
+    }
+
+    fn api_name(&self) -> &'static str {
+        (self.report.log.name_of)(self.prefix.key)
     }
 
     /// Brokers are known by their client ids, which are the same in Kafka. Requests from this process have no size.
@@ -349,8 +393,10 @@ impl Errors {
         let mut topic = None;
         response.mentions(&mut |mention| match mention {
             Mention::Error(code) => {
-                *errors.counts.entry(code).or_default() += 1;
-                errors.topics.add(topic.take());
+                let (count, topics) = errors.by_code.entry(code).or_default();
+                *count += 1;
+                topics.add(topic.clone());
+                errors.topics.add(topic.clone());
             }
             mention => topic = Topic::of(mention),
         });
@@ -358,7 +404,7 @@ impl Errors {
     }
 
     fn names(&self) -> Option<String> {
-        let names = Vec::from_iter(self.counts.keys().map(|code| ErrorCode::from_code(*code).name()));
+        let names = Vec::from_iter(self.by_code.keys().map(|code| ErrorCode::from_code(*code).name()));
         (!names.is_empty()).then(|| names.join(","))
     }
 }

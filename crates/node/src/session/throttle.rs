@@ -7,6 +7,7 @@
 //! A client without a quota is not measured at all.
 
 use crate::quorum::observer::Published;
+use crate::session::clients::event;
 use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_config::{BrokerConfig, registry};
@@ -17,6 +18,7 @@ use ottla_decisions::quota::bucket::Bucket;
 use ottla_decisions::quota::clients::{Meter, Quota, Use, Used, of_address, quota};
 use ottla_decisions::quota::samples::Samples;
 use ottla_messages::Message;
+use ottla_messages::describe_cluster_response::{ClientEvent, ExceededQuota, QuotaEntityPart};
 use ottla_messages::fetch_request::FetchRequest;
 use ottla_messages::produce_request::ProduceRequest;
 use ottla_messages::share_fetch_request::ShareFetchRequest;
@@ -24,6 +26,7 @@ use ottla_system::Instant;
 use ottla_system::locks::Mutex;
 use ottla_types::ErrorCode;
 use ottla_types::clock::{SharedClock, Uptime, milliseconds};
+use ottla_types::protocol::client_event::ClientEventKind;
 use std::net::IpAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -271,7 +274,25 @@ impl Context {
             let pause_ms = for_bytes_ms.max(for_time_ms);
             let now = usage.clock.uptime();
             meter.lock().note_pause(&quota, pause_ms, usage.metric_windows, now);
+            self.record_throttling(what, &quota, pause_ms);
         }
+    }
+
+    fn record_throttling(&self, what: Use, quota: &Quota, pause_ms: i32) {
+        let parts = quota.entity.0.iter().cloned();
+        let exceeded = ExceededQuota {
+            key: what.key().into(),
+            limit: quota.limit,
+            throttled_ms: pause_ms.into(),
+            entity: Vec::from_iter(parts.map(|(entity_type, entity_name)| QuotaEntityPart {
+                entity_type,
+                entity_name,
+            })),
+        };
+        self.record_event(ClientEvent {
+            quota: Some(exceeded),
+            ..event(ClientEventKind::Throttled, "")
+        });
     }
 
     /// The client's quota for changes through this controller (KIP-599). From version `strict_since` of a request on,
@@ -287,7 +308,11 @@ impl Context {
 
     /// Delays the client for the changes that it made, and returns for how long.
     pub fn spent(&self, spending: &MutationQuota) -> i32 {
-        self.mute(spending.pause_ms.load(Ordering::Relaxed))
+        let pause_ms = self.mute(spending.pause_ms.load(Ordering::Relaxed));
+        if let Some(quota) = spending.quota.as_ref().filter(|_| pause_ms > 0) {
+            self.record_throttling(Use::Mutation, quota, pause_ms);
+        }
+        pause_ms
     }
 }
 

@@ -3,6 +3,7 @@
 //! Begin with `header`, which every request and response passes through.
 
 pub mod any_request;
+pub mod client_event;
 pub mod features;
 pub mod header;
 pub mod principal;

@@ -6,9 +6,9 @@ use crate::group::{Groups, Stability};
 use crate::metadata::Image;
 use ottla_messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use ottla_messages::offset_fetch_response::{
-    OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
+    CommitProgress, OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
 };
-use ottla_types::{ErrorCode, PartitionId, Uuid};
+use ottla_types::{ErrorCode, PartitionId, Timestamp, Uuid};
 
 impl Groups {
     /// Returns each pair of a group id and a topic name, with the offsets that the group has committed in the
@@ -36,6 +36,7 @@ impl Groups {
         image: &Image,
         request: OffsetFetchRequestGroup,
         stability: Stability,
+        now: Timestamp,
     ) -> OffsetFetchResponseGroup {
         let known = self.groups.get(&request.group_id);
         let member = request.member_id.as_deref();
@@ -62,6 +63,9 @@ impl Groups {
             topics,
             ..Default::default()
         };
+        if request.ottla_include_progress {
+            self.offsets.add_progress(&mut response, now);
+        }
         if stability == Stability::Required {
             self.offsets.hide_unstable(&mut response);
         }
@@ -70,6 +74,22 @@ impl Groups {
 }
 
 impl Offsets {
+    /// Adds the times of the commits, from which `ottla doctor` finds stuck consumers.
+    fn add_progress(&self, response: &mut OffsetFetchResponseGroup, now: Timestamp) {
+        for topic in &mut response.topics {
+            for partition in &mut topic.partitions {
+                let committed = self.get(&response.group_id, &topic.name, partition.partition_index);
+                partition.ottla_progress = committed.map(|committed| {
+                    Box::new(CommitProgress {
+                        unchanged_ms: now.saturating_sub(committed.changed_timestamp),
+                        commit_age_ms: now.saturating_sub(committed.commit_timestamp),
+                        commit_interval_ms: committed.commit_interval_ms,
+                    })
+                });
+            }
+        }
+    }
+
     /// Hides offsets with pending transactions if the client asked for `require_stable`. The client then retries
     /// until the transactions have ended (KIP-447).
     fn hide_unstable(&self, response: &mut OffsetFetchResponseGroup) {

@@ -41,6 +41,10 @@ pub struct Committed {
     /// A text of the client's choice. The coordinator only limits its length.
     pub metadata: CompactString,
     pub commit_timestamp: i64,
+    /// When this offset was first committed. Java consumers commit the same offset again while they make no progress.
+    pub changed_timestamp: i64,
+    /// The time between the last two commits, or -1 after the first one.
+    pub commit_interval_ms: i32,
     /// When the offset expires, if the client chose that itself (only possible with old versions of OffsetCommit).
     pub expire_timestamp: Option<i64>,
     /// Tells this topic from a later one with the same name. Zero if the id was not known.
@@ -54,9 +58,21 @@ impl Committed {
             leader_epoch: value.leader_epoch,
             metadata: value.metadata.clone(),
             commit_timestamp: value.commit_timestamp,
+            changed_timestamp: value.commit_timestamp,
+            commit_interval_ms: -1,
             expire_timestamp: (value.expire_timestamp != -1).then_some(value.expire_timestamp),
             topic_id: value.topic_id,
         }
+    }
+
+    /// Replaces this commit with the next one of the same partition.
+    fn advance(&mut self, mut next: Committed) {
+        let interval_ms = next.commit_timestamp.saturating_sub(self.commit_timestamp);
+        next.commit_interval_ms = interval_ms.clamp(0, i32::MAX.into()) as i32;
+        if (next.offset, next.topic_id) == (self.offset, self.topic_id) {
+            next.changed_timestamp = self.changed_timestamp;
+        }
+        *self = next;
     }
 }
 
@@ -77,7 +93,7 @@ impl Offsets {
     /// Stores an offset that was committed outside of a transaction.
     pub fn put(&mut self, key: &OffsetCommitKey, value: &OffsetCommitValue) {
         self.pending.settled(key);
-        self.insert(key, Box::new(Committed::loaded(value)));
+        self.insert(key, Committed::loaded(value));
     }
 
     /// Stores an offset that takes effect when the producer's transaction commits.
@@ -89,18 +105,21 @@ impl Offsets {
     /// them.
     pub fn end_transaction(&mut self, producer: ProducerId, committed: bool) {
         for (key, offset) in self.pending.end(producer, committed) {
-            self.insert(&key, offset);
+            self.insert(&key, *offset);
         }
     }
 
-    fn insert(&mut self, key: &OffsetCommitKey, offset: Box<Committed>) {
+    fn insert(&mut self, key: &OffsetCommitKey, offset: Committed) {
         // The group nearly always exists, so avoid cloning its name.
         if !self.by_group.contains_key(&key.group) {
             self.by_group.insert(key.group.clone(), ByTopic::new());
         }
         if let Some(topics) = self.by_group.get_mut(&key.group) {
             let partitions = topics.entry(key.topic.clone()).or_default();
-            partitions.insert(key.partition, offset);
+            match partitions.get_mut(&key.partition) {
+                Some(previous) => previous.advance(offset),
+                None => drop(partitions.insert(key.partition, Box::new(offset))),
+            }
         }
     }
 

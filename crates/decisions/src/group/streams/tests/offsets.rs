@@ -97,6 +97,7 @@ fn a_member_fetches_offsets_only_with_its_current_epoch() {
             member_id: member.map(Into::into),
             member_epoch,
             topics: None,
+            ..Default::default()
         };
         let Reply::FetchOffsets(response) = world.driver.run(Command::FetchOffsets(request, Stability::Any)) else {
             panic!("not the reply to a fetch");
