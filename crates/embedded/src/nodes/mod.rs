@@ -175,6 +175,15 @@ impl Nodes {
         {
             member.until_serving().await?;
         }
+        // A broker learns a moment later that the others serve, and would not name them to a client until then.
+        if self.links.is_some() {
+            let ids = self.broker_ids();
+            let knows_all = |image: &Image| {
+                ids.iter()
+                    .all(|id| image.broker(*id).is_some_and(|known| !known.fenced))
+            };
+            self.until_all("the brokers to know each other", knows_all).await?;
+        }
         Ok(lines)
     }
 
