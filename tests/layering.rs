@@ -22,6 +22,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "share",
             "share_fetch",
             "auth",
+            "broker_pool",
             "controller",
             "coordinator",
             "events",
@@ -30,6 +31,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "api_common",
             "metadata",
             "quorum",
+            "quota",
             "replication",
             "services",
             "session",
@@ -255,6 +257,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "balance",
             "client",
             "controller",
+            "doctor",
             "format",
             "group",
             "hosting",
@@ -270,7 +273,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("images", &["broker", "client", "format", "tools"]),
-    ("page", &["auth", "client", "hosting", "search", "share"]),
+    ("doctor", &["auth", "client", "group", "search"]),
+    ("page", &["auth", "client", "doctor", "hosting", "search", "share"]),
     ("search", &["client", "hosting"]),
     ("mirror", &["client"]),
     (
@@ -406,7 +410,7 @@ fn decisions_depend_on_no_crate_that_does_io() {
 /// `crates/embedded` puts a node and its add-ons together. So they are compiled side by side, and once.
 #[test]
 fn the_node_and_its_add_ons_do_not_depend_on_each_other() {
-    for add_on in ["mirror", "page", "registry", "search", "tools"] {
+    for add_on in ["doctor", "mirror", "page", "registry", "search", "tools"] {
         for (name, other) in [("node", add_on), (add_on, "node")] {
             let depends = manifest(name).contains(&format!("ottla-{other}"));
             assert!(!depends, "{name} depends on {other}");
@@ -434,6 +438,7 @@ const CRATES: &[&str] = &[
     "crate",
     "ottla_decisions",
     "ottla_disk",
+    "ottla_doctor",
     "ottla_format",
     "ottla_client",
     "ottla_mirror",
@@ -450,7 +455,7 @@ const CRATES: &[&str] = &[
 
 /// Crates that count as one module each.
 const UNDIVIDED: &[&str] = &[
-    "balance", "format", "tier", "registry", "schemas", "search", "mirror", "page", "tools", "images",
+    "balance", "doctor", "format", "tier", "registry", "schemas", "search", "mirror", "page", "tools", "images",
 ];
 
 /// All source files of the program and its crates.

@@ -420,7 +420,18 @@ def test_deb_and_archive_have_every_tool_under_kafkas_name(packages):
     sections = "".join(re.findall(r" commands:\n(?:.+\n)+", help_of("./ottla")))
     tools = set(re.findall(r"(?m)^  ([a-z0-9-]+) ", sections))
     assert "topics" in tools
-    ours = {"balance", "completions", "decommission", "doctor", "help", "mirror", "partitions", "restore", "search"}
+    ours = {
+        "balance",
+        "clients",
+        "completions",
+        "decommission",
+        "doctor",
+        "help",
+        "mirror",
+        "partitions",
+        "restore",
+        "search",
+    }
     for tool in tools - ours:
         for link in f"deb/usr/bin/kafka-{tool}.sh", f"./kafka-{tool}.sh", f"./kafka-{tool}":
             assert help_of(link) == help_of(f"./ottla kafka-{tool}")

@@ -68,7 +68,12 @@ fn failed_nodes_and_their_partitions_are_reported_on_one_screen() {
             ["3"; 30].join(",")
         ),
     );
-    assert_healthy(port);
+    let ran = doctor(port, PATIENT);
+    let notes = ["OK ", "INFO     topics without a spare replica (1): strict"];
+    assert!(
+        ran.code == Some(0) && notes.iter().all(|note| ran.output.contains(note)),
+        "{ran:?}"
+    );
 
     let frozen = format!(
         "addresses (1): broker 2 at 127.0.0.1:{} (no response",
@@ -192,7 +197,7 @@ fn checks_without_rights_are_reported_as_skipped_and_raise_no_alarm() {
     open_transaction(&mut admin);
     // With Read on the topic, alice sees the transaction there, but not at its coordinator.
     admin.allow("alice", 3, (2, "*"));
-    for (user, code, skipped) in [("admin", 0, 0), ("alice", 3, 3), ("bob", 3, 3), ("unknown", 2, 0)] {
+    for (user, code, skipped) in [("admin", 0, 0), ("alice", 3, 4), ("bob", 3, 4), ("unknown", 2, 0)] {
         let file = folder.join(user);
         let login = format!(
             "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config=\

@@ -623,7 +623,7 @@ fn tools_use_the_tls_settings_of_their_properties_file() {
     assert!(run("localhost", "").status.success());
     let other_name = run("127.0.0.1", "");
     assert!(!other_name.status.success());
-    let said = String::from_utf8_lossy(&other_name.stdout).into_owned();
+    let said = String::from_utf8_lossy(&other_name.stderr).into_owned();
     assert!(said.contains("ssl.endpoint.identification.algorithm"), "{said}");
     assert!(
         run("127.0.0.1", "ssl.endpoint.identification.algorithm=")

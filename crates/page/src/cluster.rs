@@ -13,10 +13,11 @@ use ottla_messages::describe_log_dirs_response::DescribeLogDirsResponse;
 use ottla_messages::list_offsets_request::ListOffsetsRequest;
 use ottla_messages::metadata_response::MetadataResponseTopic;
 use ottla_messages::{Message, Request};
-use ottla_search::Piece;
-use ottla_types::{ErrorCode, NodeId, Offset};
+use ottla_search::{Piece, first_unread_time};
+use ottla_types::{ErrorCode, NodeId, Offset, Timestamp};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 /// Time limit for a broker's response. It is short, so that a few hanging brokers fit into one HTTP request.
@@ -78,6 +79,29 @@ impl Cluster {
             piece => return piece.map(Some),
         }
         Ok(None)
+    }
+
+    /// Returns the age of the first unread record, or `None` if it is unknown.
+    pub async fn lag_ms(
+        &mut self,
+        leader: NodeId,
+        partition: &TopicPartition,
+        unread: Range<Offset>,
+        now: Timestamp,
+    ) -> Option<i64> {
+        if self.silent.contains(&leader) {
+            return None;
+        }
+        match first_unread_time(&mut self.client, leader, partition, unread).await {
+            // Producers choose timestamps, and may leave them out.
+            Ok(Some(time)) => (time >= 0).then(|| (now - time).max(0)),
+            Ok(None) => Some(0),
+            Err(error) => {
+                self.silent
+                    .extend((error.code == ErrorCode::NetworkException).then_some(leader));
+                None
+            }
+        }
     }
 
     /// Notes that the answer of this broker cannot be used.

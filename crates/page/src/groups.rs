@@ -5,7 +5,6 @@
 
 use crate::cluster::{Cluster, Leaders, Offsets, leaders_of};
 use crate::http::Response;
-use crate::lag;
 use crate::rebalances::{self, Rebalance};
 use crate::share_groups::{Progress, SharePartitions};
 use crate::{Answer, share_groups};
@@ -182,7 +181,7 @@ async fn add_ages(
         row.expired = committed < start;
         let unread = committed.max(start)..end;
         if may_read(row.topic) && (unread.is_empty() || began.elapsed() < AGES_TIMEOUT) {
-            row.lag_ms = lag::age(cluster, leader, &partition, unread, now).await;
+            row.lag_ms = cluster.lag_ms(leader, &partition, unread, now).await;
         }
     }
 }

@@ -4,8 +4,9 @@
 //! that user's password, or without credentials. All data comes through this client (`cluster`), so the brokers apply
 //! their ACLs, and the page never has the rights of the node.
 //!
-//! `topics`, `messages`, `search`, `groups`, `brokers`, `acls` and `schemas` read. `changes` has the actions that
-//! write. `http` decodes the requests, and `ottla_client::hosting::page` is all that the page knows of its node.
+//! `topics`, `messages`, `search`, `groups`, `brokers`, `diagnostics`, `acls` and `schemas` read. `changes` has the
+//! actions that write. `http` decodes the requests, and `ottla_client::hosting::page` is all that the page knows of its
+//! node.
 #![cfg(not(schedules))]
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![warn(clippy::unwrap_used)]
@@ -15,10 +16,10 @@ mod acls;
 mod brokers;
 mod changes;
 mod cluster;
+mod diagnostics;
 mod files;
 mod groups;
 mod http;
-mod lag;
 mod message;
 mod messages;
 mod rebalances;
@@ -54,8 +55,9 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// About the most memory that a request takes for decompressed records, parsed schemas, or the list of all groups.
 const LARGE_REQUEST_BYTES: usize = 64 << 20;
-/// The paths whose requests can take that much. Searches have a limit of their own.
-const LARGE_REQUESTS: [&str; 6] = [
+/// The paths whose requests can take that much. Searches and diagnoses have limits of their own.
+const LARGE_REQUESTS: [&str; 7] = [
+    "/api/clients",
     "/api/group",
     "/api/groups",
     "/api/messages",
@@ -74,6 +76,7 @@ struct Page {
     writes: Writes,
     sessions: Sessions,
     searches: Semaphore,
+    diagnoses: Semaphore,
     /// One permit for each of the `LARGE_REQUESTS` that the memory limit allows at once.
     large_requests: Semaphore,
     node: Box<dyn Node>,
@@ -87,6 +90,7 @@ pub fn create(own: BTreeMap<String, OwnListener>, writes: Writes, node: Box<dyn 
         writes,
         sessions: Sessions::default(),
         searches: Semaphore::new(search::MAX_SEARCHES),
+        diagnoses: Semaphore::new(diagnostics::MAX_DIAGNOSES),
         large_requests: Semaphore::new((system::memory_budget(512 << 20) / LARGE_REQUEST_BYTES).max(2)),
         node,
     })
@@ -179,6 +183,7 @@ struct SessionInfo<'a> {
     user: Option<&'a str>,
     writes: bool,
     schemas: bool,
+    diagnostics: bool,
 }
 
 async fn read(page: &Page, entry: &Entry<'_>, request: &Request) -> Answer {
@@ -195,6 +200,7 @@ async fn read(page: &Page, entry: &Entry<'_>, request: &Request) -> Answer {
             user: viewer.user(),
             writes: page.may_write(request),
             schemas: schemas.is_some(),
+            diagnostics: cluster.may_describe,
         }),
         "/api/cluster" => topics::list(&mut cluster).await,
         "/api/topic" => {
@@ -218,6 +224,8 @@ async fn read(page: &Page, entry: &Entry<'_>, request: &Request) -> Answer {
             )
             .await
         }
+        "/api/clients" => diagnostics::clients(page, &cluster).await,
+        "/api/doctor" => diagnostics::findings(page, &cluster).await,
         "/api/acls" => acls::list(&mut cluster).await,
         "/api/brokers" => brokers::list(page, &mut cluster).await,
         _ => Err(not_found()),

@@ -6,7 +6,7 @@
 //! early, it returns a `ToolExit` with the last message and the exit code.
 //! `log_dirs.rs` is a short example to begin with.
 //!
-//! `balance/`, `doctor/`, `mirror/`, `partitions.rs`, `restore/` and `search.rs` are `OWN_TOOLS`: Kafka lacks them.
+//! `OWN_TOOLS` are the tools that Kafka lacks, such as `balance/`, `doctor.rs` and `mirror/`.
 //!
 //! The other modules are shared:
 //! - `options.rs` and `commands.rs` parse the two styles of command line that Kafka's tools have. Both read the
@@ -29,6 +29,7 @@
 mod acls;
 mod balance;
 mod broker_api_versions;
+mod clients;
 mod cluster;
 mod commands;
 mod config_requests;
@@ -103,6 +104,7 @@ use ottla_client::client::{Client, diagnostics};
 use ottla_config::voters::Address;
 use ottla_config::{ConfigError, Properties};
 use ottla_system as system;
+pub use ottla_text::shell_word;
 use std::ffi::OsString;
 use std::io;
 use std::io::Write;
@@ -191,7 +193,16 @@ macro_rules! own_tools {
     };
 }
 
-pub static OWN_TOOLS: &[OwnTool] = own_tools![balance, decommission, doctor, mirror, partitions, restore, search];
+pub static OWN_TOOLS: &[OwnTool] = own_tools![
+    balance,
+    clients,
+    decommission,
+    doctor,
+    mirror,
+    partitions,
+    restore,
+    search
+];
 
 /// Number of threads that a tool needs: one for connections, the others to look up host names.
 const THREADS: usize = 3;
@@ -200,18 +211,6 @@ const THREADS: usize = 3;
 pub fn plain(name: &str) -> &str {
     let name = name.strip_prefix("kafka-").unwrap_or(name);
     name.strip_suffix(".sh").unwrap_or(name)
-}
-
-/// Quotes a word if necessary, for a command that the user is to paste into a shell.
-pub fn shell_word(word: &str) -> String {
-    if word
-        .chars()
-        .all(|letter| letter.is_alphanumeric() || "-_.,:/".contains(letter))
-    {
-        word.to_owned()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
-    }
 }
 
 impl Tool {

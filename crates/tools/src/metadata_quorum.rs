@@ -71,16 +71,6 @@ const DRY_RUN: OptionDeclaration = option("--dry-run", "Only print the change, w
 const TOPIC: &str = "__cluster_metadata";
 
 /// The advice that other tools print before `add_voter_command`.
-pub const HOW_TO_ADD_A_VOTER: &str = "Start a node with the controller role. Unless it auto-joins, run on that node:";
-
-/// The file is the controller's own configuration, at the place where the packages put it.
-pub fn add_voter_command(bootstrap: &str) -> String {
-    format!(
-        "ottla metadata-quorum --bootstrap-server {bootstrap} --command-config /etc/ottla/server.properties \
-         add-controller"
-    )
-}
-
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let arguments = Arguments::parse(&USAGE, &arguments)?;
     let config = arguments.text("--command-config");

@@ -17,9 +17,6 @@ const SOURCES: [&str; 9] = [
     "DYNAMIC_GROUP_CONFIG",
 ];
 
-/// A broker limits the size of its response.
-pub const TOPICS_PER_REQUEST: usize = 1_000;
-
 /// Returns the name of a config source, or `UNKNOWN` for a code that is not known here.
 pub fn source(number: i8) -> &'static str {
     let known = usize::try_from(number).ok().and_then(|number| SOURCES.get(number));
@@ -29,7 +26,7 @@ pub fn source(number: i8) -> &'static str {
 /// Fetches the configs of topics. The results have the order of `topics`.
 pub async fn configs(client: &mut Client, topics: &[&str]) -> Result<Vec<DescribeConfigsResult>, ClientError> {
     let mut configs = Vec::with_capacity(topics.len());
-    for some in topics.chunks(TOPICS_PER_REQUEST) {
+    for some in topics.chunks(requests::TOPICS_PER_REQUEST) {
         configs.extend(configs_at_once(client, some).await?);
     }
     Ok(configs)

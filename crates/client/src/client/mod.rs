@@ -16,6 +16,7 @@ mod properties;
 pub mod requests;
 pub mod responses;
 pub mod settings;
+pub mod throttles;
 
 use crate::client::diagnostics::Step;
 use crate::client::failure::{ClientError, api_name};
@@ -388,7 +389,7 @@ pub async fn ask_once<Q: Request>(
     settings: &ClientSettings,
     request: &Q,
 ) -> Result<Q::Answer, ClientError> {
-    read::<Q>(exchange_once(address, settings, request).await?)
+    read::<Q>(exchange_once(Q::LAST_VERSION, address, settings, request).await?)
 }
 
 /// Like `ask_once`, for several brokers at the same time. The results have the same order as the brokers.
@@ -397,12 +398,20 @@ pub async fn ask_each<Q: Request>(
     settings: &ClientSettings,
     request: impl Fn(NodeId) -> Q,
 ) -> Vec<(NodeId, Result<Q::Answer, ClientError>)> {
+    ask_each_up_to(Q::LAST_VERSION, brokers, settings, request).await
+}
+
+/// Like `ask_each`, but uses no version above `last`.
+pub async fn ask_each_up_to<Q: Request>(
+    last: i16,
+    brokers: &BTreeMap<NodeId, Address>,
+    settings: &ClientSettings,
+    request: impl Fn(NodeId) -> Q,
+) -> Vec<(NodeId, Result<Q::Answer, ClientError>)> {
     let asking = Vec::from_iter(brokers.iter().map(|(id, address)| {
         let (address, settings, request) = (address.clone(), settings.clone(), request(*id));
-        (
-            *id,
-            ottla_system::spawn(async move { ask_once(&address, &settings, &request).await }),
-        )
+        let asking = async move { read::<Q>(exchange_once(last, &address, &settings, &request).await?) };
+        (*id, ottla_system::spawn(asking))
     }));
     let mut answers = Vec::new();
     for (id, task) in asking {
@@ -412,6 +421,7 @@ pub async fn ask_each<Q: Request>(
 }
 
 async fn exchange_once(
+    last: i16,
     address: &Address,
     settings: &ClientSettings,
     request: &dyn AnyRequest,
@@ -420,7 +430,7 @@ async fn exchange_once(
     let asking = async {
         let mut link = Link::open(address, settings).await?;
         step = Step::FirstRequest;
-        link.ask_up_to(request.versions().1, request).await.transpose()
+        link.ask_up_to(last, request).await.transpose()
     };
     match timeout(settings.timeout, asking).await {
         Ok(answer) => answer.map_err(|error| ClientError::general(&diagnostics::reason(step, &error, settings))),

@@ -44,6 +44,9 @@ pub const CONSUMER: NodeId = -1;
 /// In place of a leader epoch, this lets any leader answer.
 pub const ANY_EPOCH: LeaderEpoch = -1;
 
+/// A broker limits the size of its response.
+pub const TOPICS_PER_REQUEST: usize = 1_000;
+
 /// Asks for these topics, and creates none.
 pub fn metadata(topics: impl IntoIterator<Item = impl Into<CompactString>>) -> MetadataRequest {
     let topics = topics.into_iter().map(|name| MetadataRequestTopic {

@@ -11,7 +11,7 @@ export class Refusal extends Error {
   }
 }
 
-// The result of the last `get('session')`: cluster, node, user, writes and schemas.
+// The result of the last `get('session')`: cluster, node, user, writes, schemas and diagnostics.
 export const session = {}
 
 export function get(path, values = {}, seconds = 12) {

@@ -6,6 +6,7 @@
 import { aclsView } from './acls.js'
 import { Refusal, explain, get, logOut, pause, session } from './api.js'
 import { brokersView } from './brokers.js'
+import { clientsView } from './clients.js'
 import { button, report } from './elements.js'
 import { groupView, groupsView } from './groups.js'
 import { loginView } from './login.js'
@@ -14,7 +15,7 @@ import { topicView, topicsView } from './topics.js'
 
 const VIEWS = new Map([
   ['topics', topicsView], ['topic', topicView], ['groups', groupsView], ['group', groupView], ['brokers', brokersView],
-  ['schemas', schemasView], ['schema', schemaView], ['acls', aclsView],
+  ['schemas', schemasView], ['schema', schemaView], ['acls', aclsView], ['clients', clientsView],
 ])
 const byId = id => document.getElementById(id)
 
@@ -68,7 +69,7 @@ async function checkSession() {
     // The second attempt hides the moment in which a proxy changes to another broker.
     const ask = () => get('session', {}, 3)
     const fresh = await ask().catch(error => error instanceof Refusal && error.status < 500 ? Promise.reject(error) : ask())
-    const hasChanged = ['cluster', 'user', 'writes', 'schemas'].some(name => fresh[name] !== session[name])
+    const hasChanged = ['cluster', 'user', 'writes', 'schemas', 'diagnostics'].some(name => fresh[name] !== session[name])
     Object.assign(session, fresh)
     enter('open', hasChanged)
   } catch (error) {

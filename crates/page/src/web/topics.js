@@ -5,6 +5,7 @@ import { leaderChip } from './brokers.js'
 import { bar, card, link, make, search, styled, update } from './elements.js'
 import { configInWords, number, size } from './format.js'
 import { groupsTable } from './groups.js'
+import { healthPanel } from './health.js'
 import { messagesTab } from './messages.js'
 import { produceButton } from './produce.js'
 import { searchTab } from './search.js'
@@ -26,8 +27,10 @@ export function topicsView() {
   const words = search('Find a topic', draw)
   const internal = make('input', { type: 'checkbox', onchange: draw })
   const traffic = trafficCards()
+  const health = healthPanel()
 
   async function refresh() {
+    health.refresh()
     const response = await get('cluster')
     const ends = new Map(topics.map(topic => [topic.name, topic.end]))
     const seconds = (performance.now() - loaded) / 1000
@@ -43,7 +46,7 @@ export function topicsView() {
   }
 
   const controls = bar(make('h2', {}, 'Topics'), words, make('label', { class: 'soft' }, internal, ' Internal'), createTopicButton())
-  return { element: make('div', {}, traffic.element, controls, table.element), refresh }
+  return { element: make('div', {}, health.element, traffic.element, controls, table.element), refresh }
 }
 
 function remoteSize(topic) {

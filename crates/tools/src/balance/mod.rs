@@ -10,7 +10,7 @@ pub mod progress;
 pub mod report;
 mod requests;
 mod snapshot;
-mod throttles;
+pub mod throttles;
 
 use crate::balance::execution::Execution;
 use crate::balance::throttles::Throttles;

@@ -2,11 +2,11 @@
 
 use crate::balance::requests::is_final;
 use crate::reassign_partitions::moves::{self, Moves};
-use crate::reassign_partitions::throttles::{RATES, REPLICAS, own_rate};
-use crate::topic_configs::TOPICS_PER_REQUEST;
 use ottla_balance::{BrokerState, Cluster, Partition, PartitionName};
 use ottla_client::client::failure::ClientError;
+use ottla_client::client::requests::TOPICS_PER_REQUEST;
 use ottla_client::client::requests::{BROKER, TOPIC, describe_configs, describe_disks};
+use ottla_client::client::throttles::{RATES, REPLICAS, own_rate};
 use ottla_client::client::{Client, ask_each};
 use ottla_messages::describe_log_dirs_response::{DescribeLogDirsResponse, DescribeLogDirsResult};
 use ottla_messages::metadata_response::MetadataResponse;

@@ -5,13 +5,14 @@
 
 use crate::balance::snapshot::Snapshot;
 use crate::config_requests::{configure_broker, set_or_delete};
+use crate::print_line;
 use crate::reassign_partitions::joined;
-use crate::reassign_partitions::throttles::{RATES, REPLICAS};
-use crate::topic_configs::TOPICS_PER_REQUEST;
 use ottla_balance::{Move, PartitionName};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
+use ottla_client::client::requests::TOPICS_PER_REQUEST;
 use ottla_client::client::requests::{TOPIC, alter_configs};
+use ottla_client::client::throttles::{RATES, REPLICAS};
 use ottla_types::{NodeId, PartitionId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -100,6 +101,25 @@ impl Throttles {
             .iter()
             .filter(|(id, rate)| rate.as_ref().is_none_or(|rate| is_own(*id, rate)));
         managed.map(|(id, rate)| (*id, rate.is_some())).collect()
+    }
+}
+
+/// Removes all throttles except permanent ones. Fails if a reassignment is running, because it may need them.
+pub async fn remove_leftover(client: &mut Client) -> Result<(), ClientError> {
+    let snapshot = Snapshot::read(client, 100).await?;
+    if snapshot.cluster.is_moving() {
+        return Err(ClientError::general(
+            "A reassignment is running. Wait until it has finished, or cancel it.",
+        ));
+    }
+    let removed = Throttles::new(0).remove(client, &snapshot).await?;
+    print_line(format_args!("Removed the throttles of {removed} topics and brokers."));
+    let mut brokers = snapshot.cluster.brokers.keys();
+    match brokers.find(|id| !snapshot.rates.contains_key(id)) {
+        Some(id) => Err(ClientError::general(&format!(
+            "Broker {id} did not respond, and may still have a throttle."
+        ))),
+        None => Ok(()),
     }
 }
 

@@ -16,6 +16,8 @@ pub const USAGE: Usage = Usage {
             option("--verify", "Check whether a plan is complete and, if so, remove its throttles").of(PLAN),
             option("--cancel", "Stop the moves of a plan, and remove its throttles").of(PLAN).effect(Destructive),
             option("--list", "Print the moves that are running"),
+            option("--remove-throttles", "Remove the throttles that finished moves have left behind")
+                .effect(Destructive).only_in_ottla(),
         ]),
         section("Generating", &[
             option("--topics-to-move-json-file <FILE>", "The topics, as in {\"topics\": [{\"topic\": \"orders\"}]}"),
@@ -52,7 +54,7 @@ pub const USAGE: Usage = Usage {
 const PLAN: Subject = subject("<FILE>", "--reassignment-json-file");
 
 /// Each action with the options that it requires, and others that it allows.
-const ACTIONS: [(&str, &[&str], &[&str]); 5] = [
+const ACTIONS: [(&str, &[&str], &[&str]); 6] = [
     (
         "generate",
         &["topics-to-move-json-file", "broker-list"],
@@ -93,6 +95,7 @@ const ACTIONS: [(&str, &[&str], &[&str]); 5] = [
         &[],
         &["bootstrap-server", "bootstrap-controller", "command-config"],
     ),
+    ("remove-throttles", &[], &["bootstrap-server", "command-config"]),
 ];
 
 /// Checks that there is exactly one action, with all options that it requires and none that it does not allow.
@@ -100,8 +103,8 @@ pub fn check(options: &Options) -> Result<(), ToolExit> {
     options.help_or_version()?;
     let chosen: Vec<_> = ACTIONS.iter().filter(|(action, ..)| options.has(action)).collect();
     let [(action, needed, allowed)] = chosen[..] else {
-        let actions = ACTIONS.map(|(action, ..)| format!("--{action}")).join(", ");
-        return Err(options.usage(format_args!("Command must include exactly one action: {actions}")));
+        let message = "Command must include exactly one action: --generate, --execute, --verify, --cancel, --list";
+        return Err(options.usage(message));
     };
     match (options.has("bootstrap-server"), options.has("bootstrap-controller")) {
         (true, true) => {

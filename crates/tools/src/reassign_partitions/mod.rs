@@ -16,6 +16,7 @@ pub mod plan;
 pub mod throttles;
 mod verify;
 
+use crate::balance::throttles::remove_leftover;
 use crate::exit::ToolExit;
 use crate::options::Options;
 pub use crate::reassign_partitions::arguments::USAGE;
@@ -80,6 +81,9 @@ async fn act(options: &Options) -> Result<(), ReassignmentError> {
         print_line(moves::listed(&mut client).await?);
         copied::show_once(&mut client, None).await;
         return Ok(());
+    }
+    if options.has("remove-throttles") {
+        return Ok(remove_leftover(&mut client).await?);
     }
     let file = if options.has("generate") {
         "topics-to-move-json-file"

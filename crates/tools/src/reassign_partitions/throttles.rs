@@ -7,34 +7,17 @@ use crate::configs::entities::{BROKERS, TOPICS};
 use crate::reassign_partitions::moves::Moves;
 use crate::reassign_partitions::plan::Assignment;
 use crate::reassign_partitions::{joined, plural};
-use crate::{java_order, print_line, topic_configs};
+use crate::{java_order, print_line};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
+use ottla_client::client::throttles::{RATES, REPLICAS};
 use ottla_config::Properties;
-use ottla_messages::describe_configs_response::DescribeConfigsResult;
 use ottla_types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Broker configs, in bytes per second: for sending, and for receiving.
-pub const RATES: [&str; 2] = [
-    "leader.replication.throttled.rate",
-    "follower.replication.throttled.rate",
-];
 /// Broker config that limits copying between its own log dirs.
 const DIRS_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
-/// Topic configs with lists of `partition:broker`: the replicas that send, and those that receive.
-pub const REPLICAS: [&str; 2] = [
-    "leader.replication.throttled.replicas",
-    "follower.replication.throttled.replicas",
-];
-
-/// One of the `RATES`, if any is set for this broker itself. It is empty if Kafka hides the value.
-pub fn own_rate(broker: &DescribeConfigsResult) -> Option<String> {
-    let mut configs = broker.configs.iter();
-    let rate = configs.find(|config| topic_configs::source(config.config_source) == "DYNAMIC_BROKER_CONFIG")?;
-    Some(rate.value.as_deref().unwrap_or_default().to_owned())
-}
 
 /// For each partition, the brokers that send its data and those that receive it.
 type Flows = BTreeMap<TopicPartition, (BTreeSet<NodeId>, BTreeSet<NodeId>)>;

@@ -1,8 +1,7 @@
 //! Reports replicas that are damaged or may lack records, and the progress of the scrub. Kafka's brokers name neither.
 
-use crate::doctor::cluster::Cluster;
-use crate::doctor::report::{Finding, Severity};
-use crate::shell_word;
+use crate::cluster::{Cluster, argument};
+use crate::finding::{Finding, Severity};
 use ottla_messages::describe_log_dirs_response::{DescribeLogDirsResponse, UnhealthyReplica};
 use ottla_types::NodeId;
 
@@ -10,17 +9,11 @@ pub fn check<'a>(
     cluster: &Cluster,
     answers: impl Iterator<Item = (NodeId, &'a DescribeLogDirsResponse)>,
 ) -> Vec<Finding> {
-    let command = cluster.command("topics", "--describe --under-replicated-partitions");
+    let command = cluster.command("topics describe --under-replicated-partitions");
     let advice =
         "They recover automatically from the other replicas. Make sure that those replicas' brokers are running.";
     let mut recovering = Finding::warning("recovering replicas", advice, command);
-    let mut scrubs = Finding {
-        severity: Severity::Info,
-        problem: "running scrubs",
-        affected: Vec::new(),
-        advice: "This is routine.".to_owned(),
-        command: None,
-    };
+    let mut scrubs = Finding::new(Severity::Info, "running scrubs", "This is routine.");
     let (mut waiting, mut damaged) = (None, None);
     for (id, answer) in answers {
         for replica in &answer.ottla_unhealthy_replicas {
@@ -42,17 +35,17 @@ pub fn check<'a>(
             scrubs.affected.push(format!("broker {id} ({left} MiB left)"));
         }
     }
-    waiting.into_iter().chain(damaged).chain([recovering, scrubs]).collect()
+    waiting
+        .into_iter()
+        .chain(damaged)
+        .chain([recovering.transient(), scrubs])
+        .collect()
 }
 
 /// The command is for one partition only, because it gives up records.
 fn accept_loss(cluster: &Cluster, replica: &UnhealthyReplica) -> String {
-    let arguments = format!(
-        "--topic {} --partition {}",
-        shell_word(&replica.topic),
-        replica.partition
-    );
-    cluster.command("partitions accept-loss", &arguments)
+    let (topic, index) = (argument("--topic", &replica.topic), replica.partition);
+    cluster.command(&format!("partitions accept-loss {topic} --partition {index}"))
 }
 
 fn describe(broker: NodeId, replica: &UnhealthyReplica) -> String {

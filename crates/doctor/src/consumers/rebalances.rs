@@ -4,18 +4,13 @@
 //! Several consumers may share these. So departures add up only along a chain, in which each member has joined after
 //! the one before it was gone. A rolling deployment makes chains of one.
 
-use crate::doctor::cluster::{Brokers, Cluster};
-use crate::doctor::report::Finding;
-use crate::shell_word;
-use ottla_client::client::failure::ClientError;
+use crate::cluster::Cluster;
+use crate::consumers::Group;
+use crate::finding::Finding;
 use ottla_decisions::group::Reason;
-use ottla_messages::describe_groups_request::DescribeGroupsRequest;
 use ottla_messages::describe_groups_response::{GroupRebalance, RebalanceCause};
-use ottla_messages::list_groups_request::ListGroupsRequest;
-use ottla_messages::list_groups_response::ListedGroup;
 use std::collections::BTreeMap;
 
-const GROUPS_PER_REQUEST: usize = 2_000;
 /// Older timeouts do not count. With the default `max.poll.interval.ms`, each takes five minutes.
 const TIMEOUT_WINDOW_MS: i64 = 30 * 60_000;
 /// The same for what a member does on purpose.
@@ -51,72 +46,18 @@ struct ClientHistory<'a> {
     session_timeout_ms: i32,
 }
 
-pub async fn check(cluster: &Cluster, brokers: &Brokers) -> Vec<Finding> {
-    let mut found = BTreeMap::<Pattern, (String, Vec<String>)>::new();
-    let examined = each_history(cluster, brokers, |group, history| {
-        for (pattern, culprit) in culprits(history) {
-            let (_, affected) = found
-                .entry(pattern)
-                .or_insert_with(|| (describe(cluster, group), Vec::new()));
-            affected.push(format!("{culprit} in group {}", group.group_id));
-        }
-    });
-    let failure = examined.await.err();
-    let skipped = failure.map(|failure| Finding::skipped("rebalances", "Describe on the groups", &failure));
-    let findings = found.into_iter().map(|(pattern, (command, affected))| {
-        let (problem, advice) = pattern.explained();
-        Finding::warning(problem, advice, command).affecting(affected)
-    });
-    findings.chain(skipped).collect()
-}
-
-/// The command that shows the members of a group.
-fn describe(cluster: &Cluster, group: &ListedGroup) -> String {
-    let tool = match group.group_type.as_str() {
-        "share" => "share-groups",
-        "streams" => "streams-groups",
-        _ => "consumer-groups",
-    };
-    cluster.command(
-        tool,
-        &format!("--describe --group {} --members", shell_word(&group.group_id)),
-    )
-}
-
-/// Visits the groups that the user may describe.
-async fn each_history(
-    cluster: &Cluster,
-    brokers: &Brokers,
-    mut visit: impl FnMut(&ListedGroup, &[GroupRebalance]),
-) -> Result<(), ClientError> {
-    let mut listed = BTreeMap::new();
-    for (broker, answer) in cluster.ask_each(brokers, |_| ListGroupsRequest::default()).await {
-        listed.insert(broker, answer?.groups);
-    }
-    let most = listed.values().map(Vec::len).max().unwrap_or(0);
-    for start in (0..most).step_by(GROUPS_PER_REQUEST) {
-        let next = |broker| {
-            listed
-                .get(&broker)
-                .into_iter()
-                .flatten()
-                .skip(start)
-                .take(GROUPS_PER_REQUEST)
-        };
-        let request = |broker| DescribeGroupsRequest {
-            groups: next(broker).map(|group| group.group_id.clone()).collect(),
-            ottla_only_rebalances: true,
-            ..DescribeGroupsRequest::default()
-        };
-        for (broker, answer) in cluster.ask_each(brokers, request).await {
-            let described = answer?.groups.into_iter();
-            let histories = BTreeMap::from_iter(described.map(|group| (group.group_id, group.ottla_rebalances)));
-            for group in next(broker) {
-                visit(group, histories.get(&group.group_id).map_or(&[], Vec::as_slice));
-            }
+pub fn check(cluster: &Cluster, groups: &[Group]) -> Vec<Finding> {
+    let mut findings = BTreeMap::<Pattern, Finding>::new();
+    for group in groups {
+        for (pattern, culprit) in culprits(&group.rebalances) {
+            let finding = findings.entry(pattern).or_insert_with(|| {
+                let (problem, advice) = pattern.explained();
+                Finding::warning(problem, advice, group.command(cluster, "describe", "--members"))
+            });
+            finding.affected.push(format!("{culprit} in group {}", group.id()));
         }
     }
-    Ok(())
+    findings.into_values().collect()
 }
 
 fn culprits(history: &[GroupRebalance]) -> Vec<(Pattern, String)> {

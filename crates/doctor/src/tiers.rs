@@ -1,6 +1,6 @@
 //! Reports remote storage that fails, and the sizes of tiered topics. Kafka's brokers name neither.
 
-use crate::doctor::report::{Finding, Severity};
+use crate::finding::{Finding, Severity};
 use ottla_messages::describe_log_dirs_response::DescribeLogDirsResponse;
 use ottla_types::NodeId;
 use std::cmp::Reverse;
@@ -30,20 +30,10 @@ pub fn check<'a>(answers: impl Iterator<Item = (NodeId, &'a DescribeLogDirsRespo
     let topics = sizes.iter().map(|(topic, [local, remote, lag])| {
         format!("{topic} ({local:.1} MiB local, {remote:.1} MiB remote, copy lag {lag:.1} MiB)")
     });
+    let on_failure = "Old records may be unreadable, and disks fill up. Check the store and its credentials.";
+    let on_lag = "The copy lag counts closed segments, and should keep returning to 0.";
     [
-        Finding {
-            severity: Severity::Error,
-            problem: "failing remote storage",
-            affected: failing,
-            advice: "Old records may be unreadable, and disks fill up. Check the store and its credentials.".into(),
-            command: None,
-        },
-        Finding {
-            severity: Severity::Info,
-            problem: "tiered topics",
-            affected: topics.collect(),
-            advice: "The copy lag counts closed segments, and should keep returning to 0.".into(),
-            command: None,
-        },
+        Finding::new(Severity::Error, "failing remote storage", on_failure).affecting(failing),
+        Finding::new(Severity::Info, "tiered topics", on_lag).affecting(topics),
     ]
 }

@@ -1,18 +1,20 @@
 //! Checks that all log dirs are online, have free space, and keep up. `integrity.rs` and `tiers.rs` examine the same
 //! responses.
 
-use crate::doctor::cluster::{Brokers, Cluster, config_value};
-use crate::doctor::report::Finding;
-use crate::doctor::{integrity, tiers};
+use crate::cluster::Cluster;
+use crate::finding::Finding;
+use crate::{integrity, tiers};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::requests::{BROKER, describe_configs, describe_disks};
 use ottla_config::reserve::{RESERVED_BYTES, default_reserve};
+use ottla_messages::describe_configs_response::DescribeConfigsResult;
 use ottla_messages::describe_log_dirs_response::DiskSaturation;
 
 /// A disk on which producers were stopped stays close to its reserve, on either side of it.
 const MARGIN: i64 = 256 << 10;
 
-pub async fn check(cluster: &Cluster, brokers: &Brokers, min_free_percent: u32) -> Vec<Finding> {
+pub async fn check(cluster: &Cluster) -> Vec<Finding> {
+    let (brokers, min_free_percent) = (&cluster.reachable, cluster.thresholds.min_free_percent);
     let (answers, configs) = tokio::join!(
         cluster.ask_each(brokers, |_| describe_disks(false)),
         cluster.ask_each(brokers, |id| describe_configs(BROKER, [id], &[RESERVED_BYTES]))
@@ -22,7 +24,7 @@ pub async fn check(cluster: &Cluster, brokers: &Brokers, min_free_percent: u32) 
         .filter_map(|(id, answer)| Some((*id, answer.as_ref().ok()?)));
     let tiers = tiers::check(answered.clone());
     let replicas = integrity::check(cluster, answered);
-    let command = || cluster.command("log-dirs", "--describe");
+    let command = || cluster.command("log-dirs describe");
     let advice = "The broker's log output shows the cause. Repair or replace the disk, and restart the broker.";
     let mut offline = Finding::error("offline log directories", advice, command());
     let advice = "Enlarge the disk, lower retention.ms, or delete topics or records. To see their sizes, run:";
@@ -56,10 +58,13 @@ pub async fn check(cluster: &Cluster, brokers: &Brokers, min_free_percent: u32) 
                 .extend(dir.ottla_saturation.map(|found| with_top_writer(&name, &found)));
             if dir.error_code != 0 {
                 offline.affected.push(name);
+                offline.impaired_brokers.push(id);
             } else if dir.ottla_is_stalled {
                 stalled.affected.push(name);
+                stalled.impaired_brokers.push(id);
             } else if total > 0 && (0..reserve.saturating_add(MARGIN)).contains(&free) {
                 full.affected.push(with_space);
+                full.impaired_brokers.push(id);
             } else if (0..total / 100 * i64::from(min_free_percent)).contains(&free) {
                 nearly_full.affected.push(with_space);
             }
@@ -71,6 +76,15 @@ pub async fn check(cluster: &Cluster, brokers: &Brokers, min_free_percent: u32) 
         .chain(tiers)
         .chain(skipped)
         .collect()
+}
+
+/// Returns the number that `describe_configs` has asked for, or `None` if it is not set.
+fn config_value(result: &DescribeConfigsResult) -> Result<Option<i64>, ClientError> {
+    ClientError::check(result.error_code, None)?;
+    Ok(result
+        .configs
+        .first()
+        .and_then(|config| config.value.as_ref()?.trim().parse().ok()))
 }
 
 fn with_top_writer(name: &str, saturation: &DiskSaturation) -> String {
