@@ -44,7 +44,7 @@ SIZES = {
     "records": (1_000_000, 200, "records that a search reads"),
     "requests": (2_000, 8, "requests to the registry, or TLS handshakes, for one figure"),
     "minutes": (60.0, 0.2, "length of the soak test"),
-    "kill_seconds": (180, 5, "time between two kills in the soak test"),
+    "kill_seconds": (180, 5, "time between two kills in the soak test; with 0, `ottla doctor` must stay quiet instead"),
 }
 
 

@@ -2,6 +2,7 @@
 
 import collections
 import itertools
+import json
 import time
 from statistics import median
 
@@ -47,10 +48,14 @@ def bench_cluster(bench):
     progress(f"The samples and the chart go to {output}")
     with Samples(cluster.nodes, tier, load.plain.latencies, output, max(1, options.minutes * 60 / SAMPLES)) as samples:
         samples.footer = [f"{peer.version}. Dashed lines are kills; {label_of(survivor)} was never killed."]
-        moves = disturb(cluster, load, samples, survivor, options)
-    # Not in each round, because the topics are nearly empty after the writers have paused.
-    assert moves, "`ottla balance` has moved nothing"
-    counts = {"records checked": load.finish(), "kills": len(samples.kills), "replicas moved by `ottla balance`": moves}
+        if options.kill_seconds:
+            moves = disturb(cluster, load, samples, survivor, options)
+            # Not in each round, because the topics are nearly empty after the writers have paused.
+            assert moves, "`ottla balance` has moved nothing"
+            counts = {"kills": len(samples.kills), "replicas moved by `ottla balance`": moves}
+        else:
+            counts = watch_doctor(bench, cluster, load, samples)
+    counts = {"records checked": load.finish()} | counts
     bench.record("Ottla", {name: f"{count:,}" for name, count in counts.items()} | latency_figures(samples))
     judge_growth(bench, samples, survivor)
     cluster.stop()
@@ -79,6 +84,18 @@ def disturb(cluster, load, samples, survivor, options):
             return moves
         kill_and_restart(cluster, next(victims), samples)
         moves += unbalance_and_balance(cluster, list(next(pairs)[:2]))
+
+
+def watch_doctor(bench, cluster, load, samples):
+    """Runs `ottla doctor` again and again. Nothing disturbs the cluster, so each problem is a false alarm."""
+    runs, alarms = 0, 0
+    while not runs or samples.minute() < bench.options.minutes:
+        load.wait_for_progress()
+        findings = json.loads(cluster.tool("doctor --output json --min-free-percent 0", check=False))
+        problems = [finding for finding in findings if finding["severity"] != "info"]
+        bench.failures += [f"false alarm in minute {samples.minute():.1f}: {problem}" for problem in problems]
+        runs, alarms = runs + 1, alarms + len(problems)
+    return {"runs of `ottla doctor`": runs, "false alarms": alarms}
 
 
 def kill_and_restart(cluster, victim, samples):
