@@ -281,9 +281,7 @@ def test_markers_and_aborted_records_do_not_make_a_consumer_look_stuck(broker, e
 
 def test_deleted_records_are_reported_before_and_after_their_consumer_returns(cluster, enter):
     # The leader of the partition is not the coordinator, so it has to ask for the consumer's group.
-    cluster.call("FindCoordinator", 0, key="archiver")
-    find = lambda: cluster.call("FindCoordinator", 0, key="archiver")
-    coordinator = wait_until(lambda: (found := find()).error_code == 0 and found.node_id)
+    coordinator = wait_until(lambda: max(cluster.call("FindCoordinator", 0, key="archiver").node_id, 0))
     leader = cluster.node(coordinator % 3 + 1)
     cluster.create_topic_on("audit", str(leader.id), options="--config min.insync.replicas=1")
     cluster.produce("audit", range(50))

@@ -1,7 +1,7 @@
 //! The cluster under examination, and requests to its brokers with one attempt and a time limit.
 
 use crate::Thresholds;
-use crate::finding::{Finding, Severity, require_rights};
+use crate::finding::require_rights;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{TopicPartition, leaders_in};
 use ottla_client::client::requests::{TOPIC, TOPICS_PER_REQUEST, describe_configs};
@@ -26,6 +26,8 @@ pub const SECOND_LOOK: Duration = Duration::from_secs(1);
 
 /// Brokers with their advertised addresses.
 pub type Brokers = BTreeMap<NodeId, Address>;
+/// Why each bootstrap server could not be used.
+pub type BootstrapFailures = Vec<(Address, ClientError)>;
 pub type Offsets = BTreeMap<TopicPartition, Offset>;
 
 /// How to reach the cluster.
@@ -59,18 +61,13 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    pub async fn find(target: Target, thresholds: Thresholds) -> Result<Cluster, Finding> {
+    pub async fn find(target: Target, thresholds: Thresholds) -> Result<Cluster, BootstrapFailures> {
         let request = MetadataRequest {
             topics: None,
             ..MetadataRequest::default()
         };
-        let failures = match first_metadata(&target.settings, request).await {
-            Ok((server, metadata)) => return Ok(Cluster::new(target, thresholds, server, metadata)),
-            Err(failures) => failures.into_iter(),
-        };
-        let advice = "Start a broker, or correct --bootstrap-server or --command-config.";
-        let finding = Finding::new(Severity::Error, "unreachable bootstrap servers", advice);
-        Err(finding.affecting(failures.map(|(server, failure)| format!("{} ({failure})", host_and_port(&server)))))
+        let (server, metadata) = first_metadata(&target.settings, request).await?;
+        Ok(Cluster::new(target, thresholds, server, metadata))
     }
 
     /// Like `find`, but without any topics.
@@ -86,7 +83,7 @@ impl Cluster {
     }
 
     /// Reads the metadata again. Any broker may answer, because the bootstrap server may be restarting.
-    pub async fn find_again(&self) -> Result<Cluster, Finding> {
+    pub async fn find_again(&self) -> Result<Cluster, BootstrapFailures> {
         let mut target = self.target.clone();
         if target.local_broker.is_none() {
             target.settings.bootstrap.extend(self.reachable.values().cloned());
@@ -297,7 +294,7 @@ impl TopicConfigs {
 async fn first_metadata(
     settings: &ClientSettings,
     request: MetadataRequest,
-) -> Result<(Address, MetadataResponse), Vec<(Address, ClientError)>> {
+) -> Result<(Address, MetadataResponse), BootstrapFailures> {
     let mut asking = Tasks::new();
     for server in settings.bootstrap.clone() {
         let (settings, request) = (settings.clone(), request.clone());

@@ -29,10 +29,11 @@ pub use cluster::Target;
 pub use finding::{Finding, Severity};
 pub use quorum::{HOW_TO_ADD_A_VOTER, add_voter_command};
 
-use crate::cluster::{Cluster, SECOND_LOOK};
+use crate::cluster::{BootstrapFailures, Cluster, SECOND_LOOK, host_and_port};
 use crate::consumers::Consumers;
 use ottla_client::client::failure::ClientError;
 use ottla_system::Instant;
+use serde::Serialize;
 use std::time::Duration;
 
 /// How often the checks run if brokers keep restarting meanwhile.
@@ -59,9 +60,10 @@ impl Thresholds {
 }
 
 /// The result of all checks.
+#[derive(Serialize)]
 pub struct Report {
-    /// One line about the size of the cluster.
-    pub summary: String,
+    /// One line about the size of the cluster. `None` if no bootstrap server could be used.
+    pub summary: Option<String>,
     /// What was checked, such as "brokers".
     pub subjects: Vec<&'static str>,
     /// The most severe findings come first, and each cause comes directly before its effects.
@@ -69,26 +71,25 @@ pub struct Report {
 }
 
 /// Runs all checks.
-///
-/// # Errors
-///
-/// Fails if no bootstrap server can be used.
-pub async fn examine(target: Target, thresholds: Thresholds) -> Result<Report, Finding> {
-    let mut cluster = Cluster::find(target, thresholds).await?;
+pub async fn examine(target: Target, thresholds: Thresholds) -> Report {
+    let mut cluster = match Cluster::find(target, thresholds).await {
+        Ok(cluster) => cluster,
+        Err(failures) => return not_examined(&failures),
+    };
     for _ in 1..MAX_ATTEMPTS {
         let began = Instant::now();
         let report = run_checks(&mut cluster).await;
         if began.elapsed() > SETTLING_TIME || !report.findings.iter().any(Finding::may_be_caused_by_restart) {
-            return Ok(report);
+            return report;
         }
         // A broker that restarts during the checks looks like a failure, and is recognized only at the next attempt.
         tokio::time::sleep(SECOND_LOOK).await;
         match cluster.find_again().await {
             Ok(again) if again.has_changed_within(began.elapsed() + SETTLING_TIME).await => cluster = again,
-            _ => return Ok(report),
+            _ => return report,
         }
     }
-    Ok(run_checks(&mut cluster).await)
+    run_checks(&mut cluster).await
 }
 
 /// Returns the clients of all active brokers.
@@ -142,9 +143,21 @@ async fn run_checks(cluster: &mut Cluster) -> Report {
         findings.push(Finding::skipped("hidden topics", "Describe on all topics", &failure));
     }
     Report {
-        summary: cluster.summary(),
+        summary: Some(cluster.summary()),
         subjects: subjects(cluster),
         findings: finding::sorted(findings),
+    }
+}
+
+fn not_examined(failures: &BootstrapFailures) -> Report {
+    let advice = "Start a broker, or correct --bootstrap-server or --command-config.";
+    let servers = failures
+        .iter()
+        .map(|(server, failure)| format!("{} ({failure})", host_and_port(server)));
+    Report {
+        summary: None,
+        subjects: Vec::new(),
+        findings: vec![Finding::new(Severity::Error, "unreachable bootstrap servers", advice).affecting(servers)],
     }
 }
 

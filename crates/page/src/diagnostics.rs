@@ -3,7 +3,7 @@
 use crate::cluster::Cluster;
 use crate::http::Response;
 use crate::{Answer, Page, to_json};
-use ottla_doctor::{ClientSummary, Finding, Target, Thresholds};
+use ottla_doctor::{ClientSummary, Target, Thresholds};
 use ottla_types::NodeId;
 use serde::Serialize;
 use std::time::Duration;
@@ -13,12 +13,6 @@ use tokio::time::timeout;
 pub const MAX_DIAGNOSES: usize = 2;
 /// The HTTP server closes a connection a second later.
 const TIMEOUT: Duration = Duration::from_secs(9);
-
-#[derive(Serialize)]
-struct Findings {
-    subjects: Vec<&'static str>,
-    findings: Vec<Finding>,
-}
 
 #[derive(Serialize)]
 struct Clients {
@@ -48,16 +42,7 @@ pub async fn findings(page: &Page, cluster: &Cluster) -> Answer {
             "The health checks did not finish in time. Run `ottla doctor` instead.",
         )
     };
-    to_json(&match timeout(TIMEOUT, examining).await.map_err(late)? {
-        Ok(report) => Findings {
-            subjects: report.subjects,
-            findings: report.findings,
-        },
-        Err(finding) => Findings {
-            subjects: Vec::new(),
-            findings: vec![finding],
-        },
-    })
+    to_json(&timeout(TIMEOUT, examining).await.map_err(late)?)
 }
 
 pub async fn clients(page: &Page, cluster: &Cluster) -> Answer {

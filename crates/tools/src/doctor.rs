@@ -88,17 +88,15 @@ pub fn run(arguments: &[OsString]) -> ExitCode {
             restart: Duration::from_millis(number(&options, "restart-ms").into()),
         };
         let report = ottla_doctor::examine(target, thresholds).await;
-        let findings = report
-            .as_ref()
-            .map_or_else(std::slice::from_ref, |report| &report.findings);
+        let findings = &report.findings;
         if text(&options, "output") == Some("json") {
             print_line(serde_json::json!(findings));
         } else {
-            report.iter().for_each(print_summary);
+            print_summary(&report);
             print_findings(findings);
         }
         match findings.iter().map(|finding| finding.severity).min() {
-            _ if report.is_err() => Err(ToolExit::with(NOT_EXAMINED)),
+            _ if report.summary.is_none() => Err(ToolExit::with(NOT_EXAMINED)),
             None | Some(Severity::Info) => Ok(()),
             Some(Severity::Skipped) => Err(ToolExit::with(INCOMPLETE)),
             Some(Severity::Error | Severity::Warning) => Err(ToolExit::with(PROBLEMS)),
@@ -141,7 +139,7 @@ fn number(options: &ArgMatches, name: &str) -> u32 {
 }
 
 fn print_summary(report: &Report) {
-    print_line(&report.summary);
+    report.summary.iter().for_each(print_line);
     if report.findings.iter().all(|finding| finding.severity == Severity::Info) {
         print_wrapped(
             "OK",

@@ -107,7 +107,7 @@ impl Groups {
 
     /// `None` means that the handler replies by itself, possibly with a later command, or that no client waits.
     fn handle(&mut self, context: &mut CommandContext<'_>, ticket: Ticket, command: Command) -> Option<Reply> {
-        let (image, now) = (&context.world.image, context.world.uptime);
+        let now = context.world.uptime;
         match command {
             Command::Join(client, request, fresh) => {
                 self.join(context, (ticket, &client), request, fresh);
@@ -133,12 +133,9 @@ impl Groups {
                 self.commit_from_outside(context, &client, &request),
             )),
             Command::CommitInTransaction(request) => Some(Reply::Commit(self.commit_in_transaction(context, &request))),
-            Command::FetchOffsets(request, stability) => Some(Reply::FetchOffsets(self.fetch(
-                image,
-                request,
-                stability,
-                context.now(),
-            ))),
+            Command::FetchOffsets(request, stability) => {
+                Some(Reply::FetchOffsets(self.fetch(context, request, stability)))
+            }
             Command::DeleteOffsets(request) => Some(Reply::DeleteOffsets(self.delete_offsets(context, request))),
             Command::TopicsDeleted(topics) => {
                 let deletion = Deletion::Of(topics, context.now());

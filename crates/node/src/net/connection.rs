@@ -372,9 +372,7 @@ impl Connection {
             if departure.is_abandoned(self.stream.socket(), clock) {
                 return Ok(self.send(&mut unsent).await?);
             }
-            let now = Instant::now();
-            self.place.used(now);
-            peer.activity.note_request(4 + frame.len(), now);
+            self.count_request(&frame);
             if let Some(held) = &session {
                 // Re-authentication (KIP-368): the client begins a new login on the open connection before its session
                 // expires.
@@ -427,6 +425,12 @@ impl Connection {
                 self.send(&mut unsent).await?;
             }
         }
+    }
+
+    fn count_request(&self, frame: &[u8]) {
+        let now = Instant::now();
+        self.place.used(now);
+        self.peer.activity.note_request(4 + frame.len(), now);
     }
 
     /// Closes an idle connection after `connections.max.idle.ms`, as Kafka does, even if the client asked for a longer

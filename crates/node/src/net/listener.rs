@@ -184,12 +184,7 @@ pub async fn serve(
             note_closed(&services, &peer, ClientEventKind::Disconnected, reason);
             continue;
         };
-        if let Some(own_address) = stream.local_addr().ok().filter(|_| listener.anywhere) {
-            peer.advertise_connected_address(own_address, listener.container.as_ref());
-        }
-        if let Some((host, port)) = services.metadata.config().dynamic_advertised_address(&listener.name) {
-            peer.advertise(host, port);
-        }
+        choose_advertised_address(&mut peer, &stream, &listener, &services);
         let listener = listener.clone();
         let services = services.clone();
         let buffers = buffers.clone();
@@ -213,6 +208,16 @@ pub async fn serve(
     }
     drop(socket); // Clients that are disconnected now must not be able to connect again.
     connections.shutdown().await;
+}
+
+/// Sets the address that this client is told for this broker, if it differs from the registered one.
+fn choose_advertised_address(peer: &mut Peer, stream: &TcpStream, listener: &Listener, services: &Services) {
+    if let Some(own_address) = stream.local_addr().ok().filter(|_| listener.anywhere) {
+        peer.advertise_connected_address(own_address, listener.container.as_ref());
+    }
+    if let Some((host, port)) = services.metadata.config().dynamic_advertised_address(&listener.name) {
+        peer.advertise(host, port);
+    }
 }
 
 /// Whether other brokers connect to this listener.

@@ -1,5 +1,6 @@
 //! OffsetFetch. An unknown group has no offsets, which is not an error.
 
+use crate::group::context::CommandContext;
 use crate::group::groups::Group;
 use crate::group::offsets::{ByTopic, Committed, Offsets};
 use crate::group::{Groups, Stability};
@@ -33,11 +34,11 @@ impl Groups {
     /// topics.
     pub(in crate::group) fn fetch(
         &self,
-        image: &Image,
+        context: &CommandContext<'_>,
         request: OffsetFetchRequestGroup,
         stability: Stability,
-        now: Timestamp,
     ) -> OffsetFetchResponseGroup {
+        let image = &context.world.image;
         let known = self.groups.get(&request.group_id);
         let member = request.member_id.as_deref();
         let epoch = request.member_epoch;
@@ -64,7 +65,7 @@ impl Groups {
             ..Default::default()
         };
         if request.ottla_include_progress {
-            self.offsets.add_progress(&mut response, now);
+            self.offsets.add_progress(&mut response, context.now());
         }
         if stability == Stability::Required {
             self.offsets.hide_unstable(&mut response);
