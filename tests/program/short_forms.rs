@@ -81,6 +81,7 @@ fn an_error_is_one_line_on_standard_error_with_at_most_a_hint() {
             "consumer-groups reset-offsets g --topic t --to-datetime Tx --execute",
             "Tx",
         ),
+        ("consume t --partition 9", "no partition 9"),
         ("consumer-groups delete g --dry-run", "--dry-run can't be used"),
         ("consumer-groups validate-regex (", "is invalid"),
         ("share-groups describe h", "not found"),
@@ -149,6 +150,37 @@ fn a_partial_failure_sets_the_exit_code_only_under_the_name_ottla() {
         Some(0)
     );
     assert_eq!(run(&broker, "get-offsets t").output, "t:0:4\n");
+}
+
+#[test]
+fn resetting_the_offsets_of_an_unknown_group_fails() {
+    let ran = run(
+        &broker(),
+        "consumer-groups reset-offsets h --all-topics --to-earliest --execute",
+    );
+    assert!(ran.code == Some(1) && ran.errors.contains("Group h"), "{ran:?}");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_command_fails_if_its_output_cannot_be_written() {
+    let broker = broker();
+    let mut command = tool::command(&format!("topics list --bootstrap-server {}", address(&broker)));
+    let ended = command.stdout(fs::File::create("/dev/full").unwrap()).output().unwrap();
+    assert_eq!(ended.status.code(), Some(1), "{ended:?}");
+}
+
+#[test]
+fn a_dot_in_a_topic_name_is_a_wildcard_only_under_kafkas_name() {
+    let broker = broker();
+    for name in ["pay.v1", "pay-v1"] {
+        tool::ask(broker.port, &format!("topics create {name}"));
+    }
+    let both = "pay-v1\npay.v1\n";
+    assert_eq!(tool::ask(broker.port, "kafka-topics --list --topic pay.v1"), both);
+    assert_eq!(tool::ask(broker.port, "topics list pay.*"), both);
+    tool::ask(broker.port, "topics delete pay.v1");
+    assert_eq!(tool::ask(broker.port, "topics list pay.*"), "pay-v1\n");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //!
 //! Tools print through `print_line` and `print_error` of this module, which erase the line first.
 
+use crate::failures;
 use ottla_system as system;
 use std::fmt::Display;
 use std::io;
@@ -36,7 +37,12 @@ pub fn erase() {
 /// Writes a line to standard output.
 pub fn print_line(line: impl Display) {
     erase();
-    system::print_line(line);
+    // A reader that has closed the pipe, such as `head`, has all that it wants.
+    if let Err(error) = writeln!(io::stdout(), "{line}")
+        && error.kind() != io::ErrorKind::BrokenPipe
+    {
+        failures::report_as_ottla(format_args!("Cannot write the output: {error}"));
+    }
 }
 
 /// Writes a line to standard error.

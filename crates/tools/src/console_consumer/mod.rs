@@ -12,6 +12,7 @@ use crate::console_consumer::formatter::Formatter;
 use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::{exit, failures, print_error, print_line, progress, style};
+use ottla_client::client::Client;
 use ottla_client::client::consumer::Consumer;
 use ottla_client::client::consumer::chunk::FetchedRecord;
 use ottla_client::client::diagnostics;
@@ -38,6 +39,11 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
     let wanted = ConsumerOptions::read(&options)?;
     let unknown = |reason: String| cannot_run(LOGGER, &reason);
     let settings = wanted.settings().map_err(|error| unknown(error.to_string()))?;
+    if let (Some(topic), Some(partition)) = (&wanted.topic, wanted.partition)
+        && !style::is_kafka()
+    {
+        check_partition(Client::new(settings.client.clone()), topic, partition).await?;
+    }
     let mut consumer = Consumer::new(settings);
     // Kafka's tool parses `--max-messages` only now, and prints nothing but the count if that fails.
     let printing = Printer::new(&options, &wanted.formatter, LOGGER);
@@ -64,6 +70,18 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
     }
     consumer.close().await;
     printing.finish(signal)
+}
+
+/// Fails if the topic exists but lacks the partition. The consumer would wait for the partition without a message.
+async fn check_partition(mut client: Client, topic: &str, partition: i32) -> Result<(), ToolExit> {
+    let described = client.topic("describeTopics", topic).await;
+    let described = described.map_err(|failure| ToolExit::failed(style::reason(&failure)))?;
+    match described.partitions.iter().map(|known| known.partition_index).max() {
+        Some(last) if partition > last => Err(ToolExit::failed(format!(
+            "Topic {topic} has no partition {partition}. Its last partition is {last}."
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// Logs an error that ends a consumer.

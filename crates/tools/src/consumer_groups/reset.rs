@@ -135,6 +135,9 @@ async fn state(client: &mut Client, id: &str) -> Result<Option<String>, ToolExit
 async fn scope(client: &mut Client, options: &Options, id: &str) -> Result<Vec<TopicPartition>, ToolExit> {
     if options.has("all-topics") {
         let committed = offsets::committed(client, id).await.map_err(wrapped)?;
+        if committed.is_empty() && !options.has("all-groups") {
+            failures::report_as_ottla(format_args!("Group {id} does not exist, or has no committed offsets."));
+        }
         return Ok(committed.into_keys().collect());
     }
     if !options.has("topic") {

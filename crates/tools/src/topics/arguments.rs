@@ -25,7 +25,7 @@ pub const USAGE: Usage = Usage {
             option("--delete", "Delete topics with all their records").of(TOPIC).effect(Destructive),
         ]),
         section("Topics", &[
-            option("--topic <NAME>", "The same as TOPIC. Except for a new topic, it is a regular expression"),
+            option("--topic <NAME>", "The topic. Except for a new topic, it may be a regular expression"),
             option("--topic-id <ID>", "Describe the topic with this id"),
             option("--exclude-internal", "Exclude internal topics such as __consumer_offsets"),
             option("--if-exists", "Succeed even if no topic matches"),

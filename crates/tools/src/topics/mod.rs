@@ -11,7 +11,7 @@ use crate::output::Output;
 use crate::style::decoration;
 use crate::topics::arguments::TopicSpec;
 pub use crate::topics::arguments::USAGE;
-use crate::{admin, output, print_line};
+use crate::{admin, output, print_line, style};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, requests};
 use ottla_messages::create_partitions_request::{
@@ -168,8 +168,13 @@ pub async fn all_topics(client: &mut Client) -> Result<MetadataResponse, ClientE
 
 /// Compiles a list of topic names or regular expressions, separated by commas. The result matches only whole names.
 /// Spaces, and quotes around the list, are removed.
+///
+/// Kafka's tools take every name for a regular expression, so that deleting `pay.v1` also deletes `pay-v1`. In Ottla's
+/// style, a list of plain names matches only these names.
 pub fn pattern(text: &str) -> Result<Regex, ToolExit> {
     let text = text.trim().replace(',', "|").replace(' ', "");
     let text = text.trim_matches(['"', '\'']);
-    java_regex::whole(text).map_err(|_| ToolExit::failed(format!("{text} is an invalid regex.")))
+    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "._-|".contains(c));
+    let dot = if is_plain && !style::is_kafka() { r"\." } else { "." };
+    java_regex::whole(&text.replace('.', dot)).map_err(|_| ToolExit::failed(format!("{text} is an invalid regex.")))
 }

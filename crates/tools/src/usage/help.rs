@@ -98,8 +98,9 @@ impl Help {
         words.push("[OPTIONS]");
         let is_subject =
             |option: &OptionDeclaration| usage.subject.is_some_and(|subject| subject.option == option.name());
+        let is_action = |option: &OptionDeclaration| usage.actions().any(|action| action.name() == option.name());
         let required = usage.options().filter(|option| option.is_required);
-        let required = required.filter(|option| !is_subject(option) && !is_address(option));
+        let required = required.filter(|option| !is_subject(option) && !is_action(option) && !is_address(option));
         words.extend(required.map(OptionDeclaration::long_syntax));
         wrapped("Usage: ", words, "")
     }
