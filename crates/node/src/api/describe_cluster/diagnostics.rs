@@ -60,9 +60,8 @@ fn is_resolved(services: &Services, client: &DescribedClient, event: &ClientEven
         return is_allowed_now(services, client, denial) == Some(true);
     }
     // A connection has this client's name only after it has authenticated.
-    let mut connections = client.connections.iter();
     event.kind == ClientEventKind::AuthenticationFailed.name()
-        && connections.any(|connection| connection.age_ms < event.occurrences.last_age_ms)
+        && (0..event.occurrences.last_age_ms).contains(&client.last_connect_age_ms)
 }
 
 fn is_allowed_now(services: &Services, client: &DescribedClient, denial: &Denial) -> Option<bool> {

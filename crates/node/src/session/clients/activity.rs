@@ -104,6 +104,7 @@ impl Activity {
         totals.bytes_in += self.bytes_in.get();
         totals.bytes_out += self.bytes_out.get();
         totals.last_request = totals.last_request.max(Some(self.last_request()));
+        totals.last_connect = totals.last_connect.max(Some(self.opened));
         totals.details.add(&self.client.lock().1);
     }
 

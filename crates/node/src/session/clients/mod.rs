@@ -64,6 +64,7 @@ struct Totals {
     bytes_in: u64,
     bytes_out: u64,
     closed_connections: u64,
+    last_connect: Option<Instant>,
     last_request: Option<Instant>,
     producer_ids: Option<Occurrences>,
 }
@@ -215,6 +216,7 @@ fn describe(
         bytes_out: totals.bytes_out as i64,
         idle_ms: totals.last_request.map_or(-1, |last| age_ms(last, now)),
         closed_connections: totals.closed_connections as i64,
+        last_connect_age_ms: totals.last_connect.map_or(-1, |last| age_ms(last, now)),
         connections,
         producer_ids: totals.producer_ids.map(|ids| ids.describe(now)).unwrap_or_default(),
         events,
