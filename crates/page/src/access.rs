@@ -127,6 +127,11 @@ impl Viewer {
         &self.requester.principal
     }
 
+    /// ACLs depend on the principal and on the address.
+    pub fn requester(&self) -> &Requester {
+        &self.requester
+    }
+
     pub fn user(&self) -> Option<&str> {
         self.credentials.as_ref().map(|credentials| credentials.user.as_str())
     }

@@ -30,6 +30,7 @@ mod share_groups;
 mod topics;
 
 use crate::access::Entry;
+use crate::diagnostics::Diagnoses;
 use crate::http::{Method, Request, Response};
 use crate::sessions::Sessions;
 use ottla_client::client::failure::ClientError;
@@ -76,7 +77,7 @@ struct Page {
     writes: Writes,
     sessions: Sessions,
     searches: Semaphore,
-    diagnoses: Semaphore,
+    diagnoses: Diagnoses,
     /// One permit for each of the `LARGE_REQUESTS` that the memory limit allows at once.
     large_requests: Semaphore,
     node: Box<dyn Node>,
@@ -90,7 +91,7 @@ pub fn create(own: BTreeMap<String, OwnListener>, writes: Writes, node: Box<dyn 
         writes,
         sessions: Sessions::default(),
         searches: Semaphore::new(search::MAX_SEARCHES),
-        diagnoses: Semaphore::new(diagnostics::MAX_DIAGNOSES),
+        diagnoses: Diagnoses::default(),
         large_requests: Semaphore::new((system::memory_budget(512 << 20) / LARGE_REQUEST_BYTES).max(2)),
         node,
     })
@@ -225,7 +226,7 @@ async fn read(page: &Page, entry: &Entry<'_>, request: &Request) -> Answer {
             .await
         }
         "/api/clients" => diagnostics::clients(page, &cluster).await,
-        "/api/doctor" => diagnostics::findings(page, &cluster).await,
+        "/api/doctor" => diagnostics::findings(page, &cluster, viewer.requester()).await,
         "/api/acls" => acls::list(&mut cluster).await,
         "/api/brokers" => brokers::list(page, &mut cluster).await,
         _ => Err(not_found()),
