@@ -114,7 +114,7 @@ def test_kafkas_tool_carries_out_a_plan_that_repairs_racks(enter, tmp_path):
     (tmp_path / "plan").write_text(cluster.tool("balance --output json"))
     cluster.kafka_tool("reassign-partitions --execute --throttle 99000000 --reassignment-json-file", tmp_path / "plan")
     wait_for_value(lambda: replica_counts(cluster), {1: 2, 2: 2, 3: 4})
-    assert advice(cluster)["leftover throttles"] == "ottla balance --execute"
+    assert advice(cluster)["leftover throttles"] == "ottla reassign-partitions remove-throttles"
     cluster.tool("balance --execute")
     assert not throttles(cluster)
     assert_refused(cluster, "decommission --broker 3", "t-0: its replicas would be in fewer racks")
@@ -263,7 +263,7 @@ def test_a_quorum_is_weakened_only_if_the_user_asks_for_it(enter):
     wait_until(lambda: "lagging quorum voters" in advice(cluster))
     assert_refused(cluster, "decommission --broker 3", "from 3 to 2 voters")
     cluster.tool("decommission --broker 3 --execute --allow-weaker-quorum")
-    assert advice(cluster)["only two quorum voters"].endswith("add-controller")
+    assert "metadata-quorum add-controller" in advice(cluster)["only two quorum voters"]
 
     successor = cluster.add_broker(roles="broker,controller")
     cluster.start()

@@ -5,8 +5,10 @@ import itertools
 import json
 import re
 import shlex
+import struct
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
@@ -14,7 +16,8 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from harness import Cluster, Node, run, wait_for_value, wait_until
 from harness.paths import ottla
 from harness.settings import QUICK_GROUPS, REPLICATED, broker_sessions, write_properties
-from harness.wire import Connection
+from harness.web import get, with_http
+from harness.wire import Connection, encode_request
 from support.page import HOSTILE, assert_renders_well, commit, node_with_page
 
 pytestmark = pytest.mark.needs("kcat")
@@ -141,6 +144,23 @@ def consuming(target, group, client_id, topic, settings=None, is_poison=lambda _
             yield
 
 
+def join_request(group, subscription):
+    timeouts = dict(session_timeout_ms=600_000, rebalance_timeout_ms=600_000)
+    protocols = [dict(name="range", metadata=subscription)]
+    return dict(group_id=group, member_id="", protocol_type="consumer", protocols=protocols, **timeouts)
+
+
+def join(connection, group, subscription):
+    """Joins a classic group as a member that never sends a heartbeat."""
+
+    def attempt():
+        connection.call("FindCoordinator", 0, key=group)
+        joined = connection.call("JoinGroup", 1, **join_request(group, subscription))
+        return joined.error_code == 0 and joined
+
+    return wait_until(attempt)
+
+
 def committed(target, group):
     described = json.loads(target.tool("consumer-groups describe --output json", group, check=False) or "[]")
     return sum(row["currentOffset"] or 0 for found in described for row in found["offsets"])
@@ -187,8 +207,8 @@ def test_wrong_password_is_reported_until_the_client_gets_in(secured):
     only_problem(secured, "failed authentication", "edi-bridge (user erin)", "Invalid username or password")
     failing.purge()
     del failing
-    producer = producer_of(secured, "edi-bridge", login("erin"))
-    producer.list_topics(timeout=60)
+    # The connection does not have to stay open.
+    producer_of(secured, "edi-bridge", login("erin")).list_topics(timeout=60)
     assert problems(secured) == []
     assert clients(secured)["edi-bridge"]["errors"][0]["error"] == "AUTHENTICATION_FAILED"
 
@@ -200,6 +220,24 @@ def test_denied_client_gets_exactly_the_missing_acl(secured):
     follow(only_problem(secured, "denied clients", "edi-bridge (user erin)", "WRITE on topic stock"))
     assert problems(secured) == []
     assert not send(producer, "stock")
+
+
+def test_commands_let_a_denied_consumer_read(secured, enter):
+    secured.tool("produce stock", input="one\n")
+    config = secured.client_config(
+        login("erin") | {"group.id": "shop", "auto.offset.reset": "earliest", "log_level": 0}
+    )
+
+    def has_read():
+        with contextlib.closing(Consumer(config)) as consumer:
+            consumer.subscribe(["stock"])
+            message = consumer.poll(60)
+        if message.error():
+            for finding in problems(secured):
+                follow(finding)
+        return not message.error()
+
+    wait_until(has_read, "the commands have granted all that the consumer needs")
 
 
 def test_client_cannot_make_the_doctor_suggest_access_to_everything(secured):
@@ -279,6 +317,78 @@ def test_markers_and_aborted_records_do_not_make_a_consumer_look_stuck(broker, e
     assert findings(broker, "--grace-ms 0") == []
 
 
+def test_consumer_that_is_stuck_on_the_first_record_of_a_partition_is_named(broker, enter):
+    broker.create_topic("orders", "--partitions 2")
+    broker.produce("orders", ["first"], "-p 0")
+    enter(consuming(broker, "billing", "billing-1", "orders", is_poison=lambda message: message.partition() == 1))
+    wait_for_value(lambda: committed(broker, "billing"), 1)
+    broker.produce("orders", ["poison"], "-p 1")
+    only_problem(broker, "stuck consumers", "billing-1", "offset 0 of orders-1 (nothing committed)", options=QUICK)
+
+
+def test_consumer_that_commits_only_between_batches_is_lagging_and_not_stuck(broker, enter):
+    broker.create_topic("orders")
+    broker.produce("orders", range(10))
+    commit(broker, "billing", "orders", 1)
+    subscription = struct.pack(">hih6si", 0, 1, 6, b"orders", -1)
+    assignment = struct.pack(">hih6siii", 0, 1, 6, b"orders", 1, 0, -1)
+    connection = enter(Connection(broker.address, client_id="billing-1"))
+    joined = join(connection, "billing", subscription)
+    assignments = [dict(member_id=joined.member_id, assignment=assignment)]
+    member = dict(group_id="billing", generation_id=joined.generation_id, member_id=joined.member_id)
+    assert connection.call("SyncGroup", 0, **member, assignments=assignments).error_code == 0
+
+    def stalled():
+        return [one for one in findings(broker, "--grace-ms 4000") if "catching up" not in one["evidence"]]
+
+    [first] = wait_until(stalled)
+    assert first["problem"] == "lagging groups" and "committed nothing" in first["evidence"]
+    only_problem(broker, "stuck consumers", "billing-1", options="--grace-ms 100")
+
+
+def test_member_that_holds_up_a_rebalance_is_named(broker, enter):
+    join(enter(Connection(broker.address, client_id="sleeper")), "billing", b"")
+    newcomer = enter(Connection(broker.address, client_id="newcomer"))
+    newcomer.socket.sendall(encode_request("JoinGroup", 1, newcomer.client_id, **join_request("billing", b"")))
+    only_problem(broker, "slow rebalances", "client sleeper at 127.0.0.1 in group billing", options=QUICK)
+
+
+def test_offsets_of_a_topic_that_a_group_no_longer_reads_are_ignored(broker, enter):
+    for topic in "orders-v1", "orders-v2":
+        broker.produce(topic, ["a", "b"])
+    commit(broker, "billing", "orders-v1", 1)
+    enter(consuming(broker, "billing", "billing-1", "orders-v2"))
+    wait_for_value(lambda: committed(broker, "billing"), 3)
+    assert findings(broker, "--grace-ms 0") == []
+
+
+def test_old_timestamps_do_not_make_a_consumer_look_stuck(broker, enter):
+    broker.create_topic("orders")
+    producer, yesterday = producer_of(broker, "backfill"), int(time.time() - 86_400) * 1000
+    enter(consuming(broker, "billing", "billing-1", "orders"))
+    enter(repeating(lambda: send(producer, "orders", timestamp=yesterday), interval=0.01))
+    wait_until(lambda: committed(broker, "billing"))
+    for _ in range(3):
+        assert problems(broker) == []
+
+
+def test_doctor_does_not_say_ok_if_a_quota_keeps_it_from_reading(broker):
+    broker.produce("orders", ["x" * 200_000] * 4)
+    for offset in range(4):
+        commit(broker, f"group-{offset}", "orders", offset)
+    broker.tool("configs alter --client-defaults --add-config consumer_byte_rate=100")
+    assert "consumer lag" in broker.tool("doctor --min-free-percent 0", check=False)
+
+
+def test_misspelled_topic_is_named_with_its_writer(broker, enter):
+    broker.create_topic("returns")
+    enter(consuming(broker, "refunds", "refunds-1", "returns"))
+    producer = producer_of(broker, "shop")
+    assert not send(producer, "retruns")
+    [finding] = wait_until(lambda: findings(broker))
+    assert finding["affected"] == ["retruns", "returns"] and "client shop" in finding["evidence"]
+
+
 def test_deleted_records_are_reported_before_and_after_their_consumer_returns(cluster, enter):
     # The leader of the partition is not the coordinator, so it has to ask for the consumer's group.
     coordinator = wait_until(lambda: max(cluster.call("FindCoordinator", 0, key="archiver").node_id, 0))
@@ -339,6 +449,20 @@ def test_producers_that_fence_each_other_are_named_but_restarts_are_not(broker):
             fenced.commit_transaction(60)
     finding = only_problem(broker, "producers that fence each other", "payout-blue", "payout-green", "id payouts")
     assert "payouts" in follow(finding)
+
+
+def test_producer_whose_transactions_time_out_is_not_taken_for_two(enter):
+    broker = enter(Node(SETTINGS | {"transaction.abort.timed.out.transaction.cleanup.interval.ms": 100}))
+    broker.create_topic("payouts")
+    for _ in range(4):
+        producer = producer_of(broker, "payouts", {"transactional.id": "payouts", "transaction.timeout.ms": 1000})
+        producer.init_transactions(60)
+        producer.begin_transaction()
+        assert not send(producer, "payouts")
+        wait_until(lambda: "CompleteAbort" in broker.tool("transactions describe payouts"))
+        with pytest.raises(KafkaException):
+            producer.commit_transaction(60)
+    only_problem(broker, "transactions that time out", "client payouts", "transaction.timeout.ms=1000")
 
 
 def test_hot_partition_is_named_with_its_key_but_a_burst_is_not(broker):
@@ -431,6 +555,19 @@ def test_doctor_stays_quiet_during_a_rolling_restart_under_load(controllers, ent
             cluster.start()
             cluster.wait_until_in_sync()
     assert [report for report in reports if report] == []
+
+
+def test_many_viewers_get_the_findings_while_the_checks_are_slow(enter):
+    broker = enter(with_http(Node(SETTINGS)))
+    # Doctor waits six seconds to see whether the group commits this old record.
+    broker.create_topic("orders")
+    producer = producer_of(broker, "checkout")
+    for _ in range(2):
+        assert not send(producer, "orders", timestamp=int(time.time() - 3600) * 1000)
+    commit(broker, "billing", "orders", 0)
+    with ThreadPoolExecutor(10) as pool:
+        responses = pool.map(lambda _: get(broker, "/api/doctor"), range(10))
+        assert [response.status_code for response in responses] == [200] * 10
 
 
 @pytest.mark.needs("chromium")

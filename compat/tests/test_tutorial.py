@@ -2,8 +2,8 @@
 
 A code block with `terminal=1` starts the cluster or is typed into it, and one with `terminal=2` goes to a shell. It
 must print the next block if that has `output=`, and otherwise nothing. With `output=soon`, the cluster may take its
-time, and the shell's commands are repeated. `…` stands for any text in a line. Empty lines and the width of spaces do
-not count.
+time, and the shell's commands are repeated. `…` stands for any text in a line, and a last line with only `…` for any
+further lines. Empty lines and the width of spaces do not count.
 """
 
 import re
@@ -70,7 +70,11 @@ def ask(shell, commands):
 
 def mismatch(output, expected):
     """Returns the output if it is not the expected one, and otherwise None."""
-    return None if re.fullmatch("\n".join(map(pattern, lines(expected))), "\n".join(lines(output))) else output
+    got, expected = lines(output), lines(expected)
+    if expected[-1:] == ["…"]:
+        expected.pop()
+        del got[len(expected) :]
+    return None if re.fullmatch("\n".join(map(pattern, expected)), "\n".join(got)) else output
 
 
 def absent(output, expected):

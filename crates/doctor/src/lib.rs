@@ -119,7 +119,8 @@ async fn run_checks(cluster: &mut Cluster) -> Report {
         disks::check(cluster),
         mirrors::check(cluster),
     );
-    let (consuming, hot_partitions) = tokio::join!(
+    let (of_clients, consuming, hot_partitions) = tokio::join!(
+        clients::check(cluster, &clients, &consumers),
         consumers::check(cluster, &consumers, &clients, transactions.as_ref().ok()),
         hot_partitions::check(cluster, &clients),
     );
@@ -131,7 +132,7 @@ async fn run_checks(cluster: &mut Cluster) -> Report {
         balance::check(cluster),
         transactions::check(cluster, &transactions, &consumers, &clients),
         consuming,
-        clients::check(cluster, &clients),
+        of_clients,
         hot_partitions,
         mirrors,
     ]

@@ -175,7 +175,11 @@ fn describe(
         Condition::Offline => (
             Severity::Error,
             "offline partitions",
-            "If their replicas are lost, run an unclean leader election, which can lose records.",
+            if partitions.iter().all(|partition| partition.missing.len() == 1) {
+                "They have only one replica, so they stay offline until its broker returns. Use replication factor 3."
+            } else {
+                "If their replicas are lost, run an unclean leader election, which can lose records."
+            },
             "--unavailable-partitions",
         ),
         Condition::UnderMinIsr => (
@@ -197,6 +201,11 @@ fn describe(
     };
     let brokers = BTreeSet::from_iter(partitions.iter().flat_map(|partition| &partition.missing));
     let brokers = list(brokers.iter().map(|id| format!("broker {id}")), 3);
+    let state = if condition == Condition::Offline {
+        "unavailable"
+    } else {
+        "out of sync"
+    };
     let (evidence, command) = match cause {
         Some(throttles::LEFTOVER) => (
             format!("The leftover throttle keeps {brokers} from catching up."),
@@ -204,8 +213,8 @@ fn describe(
         ),
         _ => (
             match cause {
-                Some(cause) => format!("Their replicas on {brokers} are out of sync, because of the {cause}."),
-                None => format!("Their replicas on {brokers} are out of sync. Look for a slow disk or network there."),
+                Some(cause) => format!("Their replicas on {brokers} are {state}, because of the {cause}."),
+                None => format!("Their replicas on {brokers} are {state}. Look for a slow disk or network there."),
             },
             cluster.command(&format!("topics describe {filter}")),
         ),

@@ -21,9 +21,10 @@ pub fn from_base64(digits: &[u8]) -> Option<Vec<u8>> {
 
 /// Quotes a word if necessary, for a command that the user is to paste into a shell.
 pub fn shell_word(word: &str) -> String {
-    if word
-        .chars()
-        .all(|letter| letter.is_alphanumeric() || "-_.,:/".contains(letter))
+    if !word.is_empty()
+        && word
+            .chars()
+            .all(|letter| letter.is_alphanumeric() || "-_.,:/".contains(letter))
     {
         word.to_owned()
     } else {

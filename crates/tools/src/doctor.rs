@@ -10,6 +10,8 @@ use ottla_client::client::settings::ClientSettings;
 use ottla_doctor::wording::{count, list};
 use ottla_doctor::{Finding, Report, Severity, Target, Thresholds};
 use std::ffi::OsString;
+use std::io;
+use std::io::IsTerminal;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -141,10 +143,13 @@ fn number(options: &ArgMatches, name: &str) -> u32 {
 fn print_summary(report: &Report) {
     report.summary.iter().for_each(print_line);
     if report.findings.iter().all(|finding| finding.severity == Severity::Info) {
-        print_wrapped(
-            "OK",
-            &format!("No problems found in {}.", list(&report.subjects, usize::MAX)),
-        );
+        let subjects = list(&report.subjects, usize::MAX);
+        let notes = if report.findings.is_empty() {
+            ""
+        } else {
+            " But note the following."
+        };
+        print_wrapped("OK", &format!("No problems found in {subjects}.{notes}"));
     }
 }
 
@@ -193,10 +198,12 @@ fn first_affected(finding: &Finding) -> String {
     }
 }
 
+/// Wraps lines only for a terminal, so that `grep` finds whole sentences.
 fn print_wrapped(label: &str, text: &str) {
-    let mut line = format!("{label:width$}", width = INDENT.len());
+    let width = if io::stdout().is_terminal() { WIDTH } else { usize::MAX };
+    let mut line = format!("{label:indent$}", indent = INDENT.len());
     for word in printable(text).split(' ') {
-        if line.len() > INDENT.len() && line.chars().count() + word.chars().count() > WIDTH {
+        if line.len() > INDENT.len() && line.chars().count() + word.chars().count() > width {
             print_line(line.trim_end());
             line = INDENT.to_owned();
         }

@@ -2,12 +2,12 @@
 //! an error that only their owner can fix. Clients with the same problem share one finding.
 
 use crate::clients::summary::{error_name, subject_of};
-use crate::clients::{ClientList, RECENT_MS, add_occurrences, kind_of, name_of};
+use crate::clients::{ClientList, RECENT_MS, add_occurrences, denials, kind_of, name_of};
 use crate::cluster::{Cluster, argument};
+use crate::consumers::Consumers;
 use crate::finding::{Finding, Severity};
 use crate::wording::duration;
-use ottla_decisions::auth::resource::{Operation, ResourceType};
-use ottla_messages::describe_cluster_response::{ClientEvent, Denial, DescribedClient, ExceededQuota, Occurrences};
+use ottla_messages::describe_cluster_response::{ClientEvent, DescribedClient, ExceededQuota, Occurrences};
 use ottla_types::ErrorCode;
 use ottla_types::protocol::client_event::ClientEventKind;
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,7 +61,12 @@ struct Problem<'a> {
 }
 
 /// `fenced_ids` are the transactional ids whose errors are already reported.
-pub fn check(cluster: &Cluster, clients: &ClientList, fenced_ids: &BTreeSet<&str>) -> Vec<Finding> {
+pub fn check(
+    cluster: &Cluster,
+    clients: &ClientList,
+    consumers: &Consumers,
+    fenced_ids: &BTreeSet<&str>,
+) -> Vec<Finding> {
     let mut problems = BTreeMap::<_, Problem<'_>>::new();
     for (client, event) in clients.events() {
         let Some(kind) = kind_of(event) else { continue };
@@ -88,10 +93,10 @@ pub fn check(cluster: &Cluster, clients: &ClientList, fenced_ids: &BTreeSet<&str
         let finding = match kind {
             ClientEventKind::AuthenticationFailed => problem.failed_authentication(),
             ClientEventKind::Disconnected => problem.disconnected(cluster),
-            ClientEventKind::Denied => Some(problem.denied(cluster)),
+            ClientEventKind::Denied => Some(problem.denied(cluster, clients)),
             ClientEventKind::Throttled => problem.throttled(cluster),
             ClientEventKind::RecordsRejected => Some(problem.rejected(cluster)),
-            ClientEventKind::RequestFailed => problem.failing(cluster),
+            ClientEventKind::RequestFailed => problem.failing(cluster, clients, consumers),
             // `retention.rs` and `fencing.rs` report these.
             ClientEventKind::RecordsDeleted | ClientEventKind::TookOver => None,
         };
@@ -146,35 +151,18 @@ impl Problem<'_> {
             self.frequency(),
             self.event.reason
         );
-        let advice = "Correct the client, or raise the limit. To see the clients at this address, run:";
+        let advice =
+            "Correct the client's settings, or any limit that it exceeds. To see the clients at this address, run:";
         let command = cluster.command(&format!("clients {}", argument("--address", &self.client.address)));
         let finding = Finding::warning("disconnected clients", advice, command).with_evidence(sentence(evidence));
         (!self.client.client_id.is_empty() || self.times.count >= MIN_ANONYMOUS_FAILURES).then_some(finding)
     }
 
-    fn denied(&self, cluster: &Cluster) -> Finding {
+    fn denied(&self, cluster: &Cluster, clients: &ClientList) -> Finding {
         let principal = format!("User:{}", self.client.user);
         let (subject, error) = (subject_of(self.event), error_name(self.event));
         let evidence = format!("{principal} was denied {subject} ({error}) {}.", self.frequency());
-        let denial = self.event.denial.as_ref();
-        let (advice, words) = match denial.and_then(|denial| Some((denial, resource_option(denial)?))) {
-            Some((denial, resource)) if denial.is_by_deny_rule => (
-                "A Deny rule applies. If the client should have access, remove that rule. To find it, run:",
-                format!("acls list {resource} --resource-pattern-type match"),
-            ),
-            Some((denial, resource)) => (
-                "No ACL allows this. If the client should have access, run:",
-                format!(
-                    "acls add {} --operation {} {resource}",
-                    argument("--allow-principal", &principal),
-                    operation_name(denial)
-                ),
-            ),
-            None => (
-                "If the client should have access, add an ACL. To list the ACLs of its user, run:",
-                format!("acls list {}", argument("--principal", &principal)),
-            ),
-        };
+        let (advice, words) = denials::fix(&principal, self.event, &clients.entries_of(self.client));
         Finding::warning("denied clients", advice, cluster.command(&words)).with_evidence(evidence)
     }
 
@@ -201,6 +189,11 @@ impl Problem<'_> {
 
     fn rejected(&self, cluster: &Cluster) -> Finding {
         let event = self.event;
+        if event.topic.is_empty() {
+            let evidence = format!("Records were rejected with {} {}.", error_name(event), self.frequency());
+            let advice = "To see the topic and the reason, you need Describe on that topic.";
+            return Finding::new(Severity::Warning, "rejected records", advice).with_evidence(evidence);
+        }
         let mut evidence = format!(
             "Topic {} rejected records with {} {}",
             event.topic,
@@ -232,7 +225,7 @@ impl Problem<'_> {
         Finding::warning("rejected records", advice, cluster.command(&words)).with_evidence(sentence(evidence))
     }
 
-    fn failing(&self, cluster: &Cluster) -> Option<Finding> {
+    fn failing(&self, cluster: &Cluster, clients: &ClientList, consumers: &Consumers) -> Option<Finding> {
         let (event, error) = (self.event, ErrorCode::from_code(self.event.error_code));
         let advice_in = |table: &[(ErrorCode, &'static str)]| Some(table.iter().find(|(code, _)| *code == error)?.1);
         let is_persistent = self.times.count >= MIN_REPETITIONS
@@ -251,7 +244,23 @@ impl Problem<'_> {
         if !event.reason.is_empty() {
             evidence += &format!(": {}", event.reason);
         }
-        Some(Finding::new(Severity::Warning, "failing requests", advice).with_evidence(sentence(evidence)))
+        let is_stale = error == ErrorCode::UnknownTopicOrPartition && self.may_remember_topic(clients, consumers);
+        let severity = if is_stale { Severity::Info } else { Severity::Warning };
+        Some(Finding::new(severity, "failing requests", advice).with_evidence(sentence(evidence)))
+    }
+
+    /// librdkafka keeps asking for every topic that it has used, even after the topic was deleted on purpose.
+    fn may_remember_topic(&self, clients: &ClientList, consumers: &Consumers) -> bool {
+        let ids = clients.groups_of(self.client);
+        let mut written = clients
+            .entries_of(self.client)
+            .into_iter()
+            .flat_map(|entry| &entry.written_topics);
+        written.any(|topic| *topic == self.event.topic)
+            || consumers
+                .groups
+                .iter()
+                .any(|group| group.has_partitions() && ids.contains(group.id()))
     }
 }
 
@@ -260,27 +269,11 @@ impl Problem<'_> {
 fn quota_options(quota: &ExceededQuota, client: &DescribedClient) -> String {
     let options = quota.entity.iter().map(|part| match part.entity_type.as_str() {
         "user" => argument("--user", &client.user),
+        // A quota cannot be set for an empty client id.
+        _ if client.client_id.is_empty() => "--client-defaults".to_owned(),
         _ => argument("--client", &client.client_id),
     });
     Vec::from_iter(options).join(" ")
-}
-
-/// Returns the option of `ottla acls` for the denied resource.
-fn resource_option(denial: &Denial) -> Option<String> {
-    // The client has chosen the name, and must not trick the operator into granting access to everything.
-    let name = Some(denial.resource.trim()).filter(|name| *name != "*" && *name == denial.resource)?;
-    match ResourceType::from_code(denial.resource_type)? {
-        ResourceType::Cluster => Some("--cluster".to_owned()),
-        ResourceType::Topic => Some(argument("--topic", name)),
-        ResourceType::Group => Some(argument("--group", name)),
-        ResourceType::TransactionalId => Some(argument("--transactional-id", name)),
-        ResourceType::Any | ResourceType::DelegationToken | ResourceType::User => None,
-    }
-}
-
-/// Returns the operation as `ottla acls` spells it, such as `DescribeConfigs`.
-fn operation_name(denial: &Denial) -> String {
-    Operation::from_code(denial.operation).map_or_else(String::new, |operation| format!("{operation:?}"))
 }
 
 fn sentence(text: String) -> String {

@@ -1,5 +1,6 @@
 //! The clients of all brokers, and the checks that find a client at fault. Only Ottla brokers describe their clients.
 
+mod denials;
 mod errors;
 mod fencing;
 mod leaks;
@@ -8,6 +9,7 @@ mod summary;
 pub use summary::{ClientSummary, RecentError};
 
 use crate::cluster::{Brokers, Cluster, diagnostics_request};
+use crate::consumers::Consumers;
 use crate::finding::Finding;
 use ottla_client::client::failure::ClientError;
 use ottla_messages::describe_cluster_response::{ClientEvent, DescribedClient, Occurrences};
@@ -76,15 +78,32 @@ impl ClientList {
         matching.map(|(client, _)| name_of(client)).collect()
     }
 
+    /// Returns true if the library of this client is based on librdkafka.
+    pub(crate) fn uses_librdkafka(&self, client_id: &str, address: &str) -> bool {
+        let clients = self.entries.iter().map(|(_, client)| client);
+        let mut same = clients.filter(|client| client.client_id == client_id && client.address == address);
+        same.any(|client| client.software_name.contains("rdkafka") || client.software_version.contains("rdkafka"))
+    }
+
+    /// Returns the topics that connected applications have written to.
+    pub(crate) fn written_topics(&self) -> BTreeSet<&str> {
+        let connected = self.applications().filter(|(_, client)| !client.connections.is_empty());
+        connected
+            .flat_map(|(_, client)| &client.written_topics)
+            .map(|topic| topic.as_str())
+            .collect()
+    }
+
+    /// Returns the entries of a client on all brokers.
+    fn entries_of<'a>(&'a self, client: &DescribedClient) -> Vec<&'a DescribedClient> {
+        let clients = self.entries.iter().map(|(_, other)| other);
+        clients.filter(|other| identity(other) == identity(client)).collect()
+    }
+
     /// Returns the groups that a client uses on any broker.
     pub(crate) fn groups_of(&self, client: &DescribedClient) -> BTreeSet<&str> {
-        let same = self
-            .entries
-            .iter()
-            .filter(|(_, other)| identity(other) == identity(client));
-        same.flat_map(|(_, other)| &other.groups)
-            .map(|group| group.as_str())
-            .collect()
+        let groups = self.entries_of(client).into_iter().flat_map(|entry| &entry.groups);
+        groups.map(|group| group.as_str()).collect()
     }
 
     /// Returns the unresolved events of all applications.
@@ -102,10 +121,10 @@ impl ClientList {
     }
 }
 
-pub fn check(cluster: &Cluster, clients: &ClientList) -> Vec<Finding> {
-    let (fencing, fenced_ids) = fencing::check(cluster, clients);
+pub async fn check(cluster: &Cluster, clients: &ClientList, consumers: &Consumers) -> Vec<Finding> {
+    let (fencing, fenced_ids) = fencing::check(cluster, clients).await;
     let mut findings = [
-        errors::check(cluster, clients, &fenced_ids),
+        errors::check(cluster, clients, consumers, &fenced_ids),
         fencing,
         leaks::check(cluster, clients),
     ]

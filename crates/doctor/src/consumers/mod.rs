@@ -1,12 +1,15 @@
 //! The consumer groups with their offsets, and the checks that need them.
 
 mod backlogs;
+mod misspellings;
+mod owners;
 mod rebalances;
 mod retention;
 mod stuck;
 
 use crate::clients::ClientList;
 use crate::cluster::{Brokers, Cluster, Offsets, subject};
+use crate::consumers::owners::{Member, Owners};
 use crate::finding::Finding;
 use crate::transactions::Transactions;
 use compact_str::CompactString;
@@ -41,6 +44,8 @@ pub struct Group {
     /// The latest rebalances, the oldest first. Only Ottla's coordinators keep them.
     rebalances: Vec<GroupRebalance>,
     pub commits: Commits,
+    /// Empty unless the group is stable.
+    owners: Owners,
 }
 
 pub type Commits = BTreeMap<TopicPartition, Commit>;
@@ -69,21 +74,13 @@ impl Consumers {
                 coordinator,
                 rebalances: Vec::new(),
                 commits: Commits::new(),
+                owners: Owners::new(),
             }));
         }
         for some in groups.chunks_mut(GROUPS_PER_REQUEST) {
-            let all = Vec::from_iter(some.iter());
-            let (mut histories, mut commits) = match tokio::try_join!(histories(cluster, &all), commits(cluster, &all))
-            {
-                Ok(found) => found,
-                Err(error) => {
-                    failure = Some(error);
-                    break;
-                }
-            };
-            for group in some {
-                group.rebalances = histories.remove(group.id()).unwrap_or_default();
-                group.commits = commits.remove(group.id()).unwrap_or_default();
+            if let Err(error) = describe(cluster, some).await {
+                failure = Some(error);
+                break;
             }
         }
         Consumers {
@@ -101,6 +98,25 @@ impl Group {
 
     pub fn has_members(&self) -> bool {
         !["Empty", "Dead"].contains(&self.listed.group_state.as_str())
+    }
+
+    /// Returns true if the group has consumers, even if they assign their partitions themselves or keep restarting.
+    fn is_running(&self, cluster: &Cluster) -> bool {
+        let last_rebalance_ms = self.rebalances.last().map(|rebalance| rebalance.age_ms);
+        let mut signs_of_life = [self.commit_age_ms(), last_rebalance_ms].into_iter().flatten();
+        self.has_members() || signs_of_life.any(|age_ms| age_ms < cluster.grace_ms())
+    }
+
+    fn is_rebalancing(&self) -> bool {
+        self.rebalances.last().is_some_and(|last| !last.is_complete)
+    }
+
+    pub fn has_partitions(&self) -> bool {
+        !self.owners.is_empty()
+    }
+
+    fn owner_of(&self, partition: &TopicPartition) -> Option<&Member> {
+        self.owners.get(partition).map(|owner| &**owner)
     }
 
     /// Returns the command line of an action on this group.
@@ -126,20 +142,39 @@ pub async fn check(
     clients: &ClientList,
     transactions: Option<&Transactions>,
 ) -> Vec<Finding> {
-    let backlogs = backlogs::measure(cluster, consumers, transactions).await;
-    let (stuck, retention) = tokio::join!(
-        stuck::check(cluster, &backlogs, clients),
-        retention::check(cluster, consumers, &backlogs, clients)
+    let (backlogs, unmeasured) = backlogs::measure(cluster, consumers, transactions).await;
+    let mut findings = rebalances::check(cluster, &consumers.groups);
+    for of_group in backlogs.chunk_by(|a, b| a.group.id() == b.group.id()) {
+        findings.extend(stuck::check(cluster, of_group, clients));
+    }
+    findings.extend(retention::check(cluster, consumers, &backlogs, clients).await);
+    findings.extend(misspellings::check(cluster, consumers, clients));
+    let unlisted = consumers.failure.iter();
+    findings.extend(unlisted.map(|failure| Finding::skipped("consumer groups", "Describe on the groups", failure)));
+    findings.extend(unmeasured.map(|failure| Finding::skipped("consumer lag", "Read on the topics", &failure)));
+    findings
+}
+
+async fn describe(cluster: &Cluster, groups: &mut [Group]) -> Result<(), ClientError> {
+    let all = Vec::from_iter(groups.iter());
+    let (histories, commits, mut owners) = tokio::join!(
+        histories(cluster, &all),
+        commits(cluster, &all),
+        owners::of_groups(cluster, &all)
     );
-    let skipped = consumers.failure.iter();
-    let skipped = skipped.map(|failure| Finding::skipped("consumer groups", "Describe on the groups", failure));
-    [
-        stuck,
-        retention,
-        rebalances::check(cluster, &consumers.groups),
-        skipped.collect(),
-    ]
-    .concat()
+    let (mut histories, mut commits) = (histories?, commits?);
+    for group in groups {
+        group.rebalances = histories.remove(group.id()).unwrap_or_default();
+        group.commits = commits.remove(group.id()).unwrap_or_default();
+        group.owners = owners.remove(group.id()).unwrap_or_default();
+        // A group keeps the offsets of topics that it no longer reads.
+        if !group.owners.is_empty() {
+            group
+                .commits
+                .retain(|partition, _| group.owners.contains_key(partition));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the ids of those groups that a broker coordinates.

@@ -7,6 +7,7 @@
 use crate::cluster::Cluster;
 use crate::consumers::Group;
 use crate::finding::Finding;
+use crate::wording::duration;
 use ottla_decisions::group::Reason;
 use ottla_messages::describe_groups_response::{GroupRebalance, RebalanceCause};
 use std::collections::BTreeMap;
@@ -17,6 +18,9 @@ const TIMEOUT_WINDOW_MS: i64 = 30 * 60_000;
 const WINDOW_MS: i64 = 10 * 60_000;
 const MIN_SLOW_POLLS: usize = 2;
 const MIN_DEPARTURES: usize = 3;
+/// A member counts as short-lived if it is removed within this many session timeouts of its join.
+const SHORT_LIFE_SESSIONS: i64 = 3;
+const MIN_SHORT_LIVES: usize = 2;
 const MIN_SUBSCRIPTIONS: usize = 5;
 
 /// What a client keeps doing.
@@ -38,8 +42,12 @@ struct ClientHistory<'a> {
     /// The length of the longest chain of departures.
     departures: usize,
     session_timeouts: usize,
-    /// By member id: `departures` when the member joined.
-    arrivals: BTreeMap<&'a str, usize>,
+    /// How many members went silent soon after they joined. In a crash loop they overlap, and so form no chain.
+    short_lives: usize,
+    /// The age of the rebalance that has last counted. Members that are killed together count once.
+    last_short_life: Option<i64>,
+    /// By member id: `departures` when the member joined, and how long ago that was.
+    arrivals: BTreeMap<&'a str, (usize, i64)>,
     /// By member id.
     subscriptions: BTreeMap<&'a str, usize>,
     poll_interval_ms: i32,
@@ -57,7 +65,35 @@ pub fn check(cluster: &Cluster, groups: &[Group]) -> Vec<Finding> {
             finding.affected.push(format!("{culprit} in group {}", group.id()));
         }
     }
-    findings.into_values().collect()
+    let slow = groups.iter().filter_map(|group| slow_rebalance(cluster, group));
+    findings.into_values().chain(slow).collect()
+}
+
+/// While a classic group waits for one member, its other members read nothing.
+fn slow_rebalance(cluster: &Cluster, group: &Group) -> Option<Finding> {
+    let running = group
+        .rebalances
+        .last()
+        .filter(|last| last.duration_ms >= cluster.grace_ms())?;
+    let awaited = running.awaited.as_ref()?;
+    let evidence = format!(
+        "The group has been rebalancing for {}, and waits for this member.",
+        duration(running.duration_ms)
+    );
+    let advice = "If the member has crashed, the group waits for its session.timeout.ms. If it is busy, the group waits \
+                  for its next poll: lower its max.poll.records.";
+    let culprit = format!(
+        "client {} at {} in group {}",
+        awaited.client_id,
+        awaited.client_host,
+        group.id()
+    );
+    let finding = Finding::warning(
+        "slow rebalances",
+        advice,
+        group.command(cluster, "describe", "--members"),
+    );
+    Some(finding.affecting([culprit]).with_evidence(evidence))
 }
 
 fn culprits(history: &[GroupRebalance]) -> Vec<(Pattern, String)> {
@@ -91,7 +127,7 @@ impl<'a> ClientHistory<'a> {
         let member = cause.member_id.as_str();
         self.is_static = !cause.instance_id.is_empty();
         if is(Reason::Joined) || is(Reason::Returned) {
-            self.arrivals.insert(member, self.departures);
+            self.arrivals.insert(member, (self.departures, rebalance.age_ms));
         }
         if is(Reason::PollTimeout) || is(Reason::RebalanceTimeout) || is(Reason::Returned) {
             self.slow_polls += 1;
@@ -100,10 +136,18 @@ impl<'a> ClientHistory<'a> {
         if is(Reason::SessionTimeout) {
             self.session_timeouts += 1;
             self.session_timeout_ms = cause.timeout_ms;
+            let life_ms = self
+                .arrivals
+                .get(member)
+                .map(|(_, joined_ms_ago)| joined_ms_ago - ended_ms_ago);
+            let is_short = life_ms.is_some_and(|life_ms| life_ms < SHORT_LIFE_SESSIONS * i64::from(cause.timeout_ms));
+            if is_short && is_recent && self.last_short_life.replace(rebalance.age_ms) != Some(rebalance.age_ms) {
+                self.short_lives += 1;
+            }
         }
         // A job that is alone in its group disturbs no other member when it ends.
         if is(Reason::SessionTimeout) || (is(Reason::Left) && is_recent && rebalance.members > 0) {
-            let before = self.arrivals.get(member).copied().unwrap_or(0);
+            let before = self.arrivals.get(member).map_or(0, |(departures, _)| *departures);
             self.departures = self.departures.max(before + 1);
         }
         if is(Reason::SubscriptionChanged) && is_recent {
@@ -114,20 +158,22 @@ impl<'a> ClientHistory<'a> {
     /// The habit, how often it was seen, and the setting that the client has exceeded.
     fn pattern(&self) -> Option<(Pattern, usize, Option<Setting>)> {
         let subscriptions = self.subscriptions.values().copied().max().unwrap_or(0);
+        let times_out = self.short_lives >= MIN_SHORT_LIVES
+            || (self.departures >= MIN_DEPARTURES && self.session_timeouts * 2 >= self.departures);
         if self.slow_polls >= MIN_SLOW_POLLS {
             Some((
                 Pattern::PollsLate,
                 self.slow_polls,
                 Some(("max.poll.interval.ms", self.poll_interval_ms)),
             ))
-        } else if self.departures >= MIN_DEPARTURES && self.session_timeouts * 2 >= self.departures {
+        } else if times_out {
             Some((
                 if self.is_static {
                     Pattern::TimesOutAsStaticMember
                 } else {
                     Pattern::TimesOut
                 },
-                self.departures,
+                self.departures.max(self.short_lives),
                 Some(("session.timeout.ms", self.session_timeout_ms)),
             ))
         } else if self.departures >= MIN_DEPARTURES {
@@ -211,6 +257,17 @@ mod tests {
             .for_each(|rebalance| rebalance.causes[0].instance_id = "one".into());
         let (_, advice) = culprits(&history)[0].0.explained();
         assert!(advice.contains("max.poll.interval.ms") && !advice.contains("group.instance.id"));
+    }
+
+    #[test]
+    fn a_member_that_keeps_crashing_right_after_its_join_is_named() {
+        for (interval_ms, expected) in [(20_000, Some(Pattern::TimesOut)), (100_000, None)] {
+            let mut history = history("+a +b ?a +c ?b", 0, 3);
+            for (rebalance, later) in history.iter_mut().rev().zip(0..) {
+                (rebalance.age_ms, rebalance.causes[0].timeout_ms) = (later * interval_ms, 45_000);
+            }
+            assert_eq!(culprits(&history).first().map(|(pattern, _)| *pattern), expected);
+        }
     }
 
     #[test]

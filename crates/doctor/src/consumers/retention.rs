@@ -5,7 +5,7 @@
 
 use crate::clients::{ClientList, name_of};
 use crate::cluster::{Cluster, TopicConfigs, argument};
-use crate::consumers::backlogs::{Backlog, is_running};
+use crate::consumers::backlogs::Backlog;
 use crate::consumers::{Consumers, Group};
 use crate::finding::Finding;
 use crate::wording::{count, duration, list};
@@ -183,7 +183,7 @@ fn risk(cluster: &Cluster, backlog: &Backlog<'_>, configs: &TopicConfigs, size: 
     let limit = |key| configs.number(key).filter(|limit| *limit >= 0);
     let is_risky = |used: i64, limit: i64| i128::from(used) * 100 >= i128::from(limit) * i128::from(RISKY_PERCENT);
     let is_unattended =
-        (backlog.stalled_ms.is_some() || !is_running(cluster, backlog.group)) && age_ms >= cluster.grace_ms();
+        (backlog.stalled_ms.is_some() || !backlog.group.is_running(cluster)) && age_ms >= cluster.grace_ms();
     let is_expiring = |limit: &i64| is_risky(age_ms, *limit) || (is_unattended && limit - age_ms < WARNING_TIME_MS);
     let unread_bytes = size.map_or(0, |size| size / 100 * backlog.unread_percent());
     let (key, limit, danger) = if let Some(limit) = limit(RETENTION_MS).filter(is_expiring) {

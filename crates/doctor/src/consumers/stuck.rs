@@ -2,79 +2,88 @@
 
 use crate::clients::ClientList;
 use crate::cluster::{Cluster, subject};
-use crate::consumers::backlogs::{Backlog, is_running};
-use crate::consumers::{Group, commits, coordinators};
+use crate::consumers::Group;
+use crate::consumers::backlogs::Backlog;
+use crate::consumers::owners::Member;
 use crate::finding::{Finding, Severity};
 use crate::wording::{count, duration, list};
-use ottla_client::client::partitions::TopicPartition;
-use ottla_client::client::requests;
-use ottla_client::client::responses::classic_assignment;
-use ottla_messages::consumer_group_describe_request::ConsumerGroupDescribeRequest;
 use ottla_messages::describe_groups_response::GroupRebalance;
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeMap;
 
-/// A little more than the default `auto.commit.interval.ms`.
-const SECOND_LOOK: Duration = Duration::from_secs(6);
 /// A consumer that crashes on a record is hardly ever a member. It shows by joining an empty group this often.
 const MIN_RESTARTS: usize = 3;
+/// How many grace periods a consumer may spend on one batch. This matches the default `max.poll.interval.ms`.
+const GRACE_PERIODS_PER_POLL: i64 = 10;
 /// The lag of a group without consumers is reported for this long after its last commit.
 const RECENTLY_STOPPED_MS: i64 = 60 * 60_000;
 
-/// A member of a group.
-struct Member {
-    name: String,
-    assigned: BTreeSet<TopicPartition>,
-}
-
-pub async fn check(cluster: &Cluster, backlogs: &[Backlog<'_>], clients: &ClientList) -> Vec<Finding> {
-    let mut by_group = BTreeMap::<&str, Vec<&Backlog<'_>>>::new();
-    for backlog in backlogs {
-        by_group.entry(backlog.group.id()).or_default().push(backlog);
-    }
-    let (mut findings, mut suspects) = (Vec::new(), Vec::new());
-    for backlogs in by_group.values() {
-        // A consumer that is far behind reads its partitions in turn, and may leave one alone for minutes.
-        let is_slow =
-            |backlog: &&Backlog<'_>| backlog.stalled_ms.is_none() && backlog.age_ms >= Some(backlog.patience_ms);
-        let stuck = Vec::from_iter(backlogs.iter().copied().filter(|backlog| is_stuck(cluster, backlog)));
-        if stuck.is_empty() || backlogs.iter().any(is_slow) {
-            findings.extend(lagging(cluster, backlogs, clients));
-        } else {
-            suspects.extend(stuck);
+/// Checks the backlogs of one group.
+pub fn check(cluster: &Cluster, backlogs: &[Backlog<'_>], clients: &ClientList) -> Vec<Finding> {
+    // A consumer that is far behind reads its partitions in turn, and may leave one alone for minutes.
+    let is_slow = |backlog: &Backlog<'_>| backlog.stalled_ms.is_none() && backlog.age_ms >= Some(backlog.patience_ms);
+    let mut by_owner = BTreeMap::<Option<&Member>, Vec<&Backlog<'_>>>::new();
+    if !backlogs.iter().any(is_slow) {
+        for backlog in backlogs.iter().filter(|backlog| is_stuck(cluster, backlog, clients)) {
+            by_owner
+                .entry(backlog.group.owner_of(backlog.partition))
+                .or_default()
+                .push(backlog);
         }
     }
-    for stuck in still_stuck(cluster, suspects)
-        .await
-        .chunk_by(|a, b| a.group.id() == b.group.id())
-    {
-        findings.extend(describe_group(cluster, stuck, clients).await);
+    if by_owner.is_empty() {
+        return Vec::from_iter(lagging(cluster, backlogs, clients));
     }
-    findings
+    Vec::from_iter(
+        by_owner
+            .into_iter()
+            .map(|(owner, stuck)| describe(cluster, owner, &stuck, clients)),
+    )
 }
 
 /// Returns true if a record has been waiting for unusually long while the group had consumers.
-fn is_stuck(cluster: &Cluster, backlog: &Backlog<'_>) -> bool {
+fn is_stuck(cluster: &Cluster, backlog: &Backlog<'_>, clients: &ClientList) -> bool {
     let group = backlog.group;
     let Some(waiting_ms) = waiting_ms(backlog).filter(|waiting_ms| *waiting_ms >= backlog.patience_ms) else {
         return false;
     };
-    if group.rebalances.is_empty() {
-        return is_running(cluster, group) && (group.has_members() || others_advanced(backlog));
+    let (member_ms, restarts) = match &group.rebalances[..] {
+        [] => (waiting_ms, 0),
+        history => membership(history, waiting_ms),
+    };
+    if restarts >= MIN_RESTARTS {
+        return group.is_running(cluster);
     }
-    let (member_ms, restarts) = membership(&group.rebalances, waiting_ms);
-    (group.has_members() && member_ms >= backlog.patience_ms)
-        || (restarts >= MIN_RESTARTS && is_running(cluster, group))
+    // A consumer that assigns partitions itself is no member, and shows only by its commits.
+    if !group.has_members() {
+        return group.rebalances.is_empty() && keeps_committing(backlog, None);
+    }
+    // Most libraries commit only when they poll, so a consumer that works through a large batch commits nothing.
+    let owner = group.owner_of(backlog.partition);
+    let commits_in_background = owner.is_some_and(|owner| clients.uses_librdkafka(&owner.client_id, &owner.address));
+    let is_polling = commits_in_background || keeps_committing(backlog, owner);
+    let limit_ms = if is_polling {
+        0
+    } else {
+        GRACE_PERIODS_PER_POLL * cluster.grace_ms()
+    };
+    !group.is_rebalancing() && member_ms >= backlog.patience_ms.max(limit_ms)
 }
 
 fn waiting_ms(backlog: &Backlog<'_>) -> Option<i64> {
     Some(backlog.stalled_ms?.min(backlog.age_ms?))
 }
 
-/// Returns true if the group has committed since the record of this backlog has been overdue.
-fn others_advanced(backlog: &Backlog<'_>) -> bool {
-    let overdue_ms = waiting_ms(backlog).map(|waiting_ms| waiting_ms - backlog.patience_ms / 2);
-    backlog.group.commit_age_ms() < overdue_ms
+/// Returns true if the owner of a backlog has recently committed twice, in any of its partitions.
+fn keeps_committing(backlog: &Backlog<'_>, owner: Option<&Member>) -> bool {
+    let group = backlog.group;
+    let own = group
+        .commits
+        .iter()
+        .filter(|(partition, _)| group.owner_of(partition) == owner);
+    own.filter_map(|(_, commit)| commit.progress.as_ref()).any(|progress| {
+        let interval_ms = i64::from(progress.commit_interval_ms);
+        interval_ms >= 0 && progress.commit_age_ms + interval_ms < backlog.patience_ms
+    })
 }
 
 /// Returns for how long the group had members within the last `window_ms`, and how often it got its first member.
@@ -91,53 +100,18 @@ fn membership(history: &[GroupRebalance], window_ms: i64) -> (i64, usize) {
     (member_ms, restarts)
 }
 
-/// Producers choose the timestamps, so a record may look old although it has just arrived. A healthy consumer commits
-/// it within a few seconds.
-async fn still_stuck<'a>(cluster: &Cluster, mut suspects: Vec<&'a Backlog<'a>>) -> Vec<&'a Backlog<'a>> {
-    if suspects.is_empty() {
-        return suspects;
-    }
-    tokio::time::sleep(SECOND_LOOK.min(cluster.thresholds.grace / 5)).await;
-    let mut groups = Vec::from_iter(suspects.iter().map(|backlog| backlog.group));
-    groups.dedup_by_key(|group| group.id());
-    let current = commits(cluster, &groups).await.unwrap_or_default();
-    suspects.retain(|backlog| {
-        let commit = current
-            .get(backlog.group.id())
-            .and_then(|commits| commits.get(backlog.partition));
-        commit.is_some_and(|commit| commit.offset == backlog.group.commits[backlog.partition].offset)
-    });
-    suspects
-}
-
-/// Returns one finding for each member that has stuck partitions.
-async fn describe_group(cluster: &Cluster, stuck: &[&Backlog<'_>], clients: &ClientList) -> Vec<Finding> {
-    let group = stuck[0].group;
-    let members = members(cluster, group).await;
-    let mut by_owner = BTreeMap::<String, Vec<&Backlog<'_>>>::new();
-    for backlog in stuck {
-        let owner = match members
-            .iter()
-            .find(|member| member.assigned.contains(backlog.partition))
-        {
-            Some(member) => member.name.clone(),
-            // The group has offsets of a topic that it no longer subscribes to.
-            None if group.listed.group_state == "Stable" && !members.is_empty() => continue,
-            None => list(consumers_of(group, clients), 3),
+fn describe(cluster: &Cluster, owner: Option<&Member>, stuck: &[&Backlog<'_>], clients: &ClientList) -> Finding {
+    let (first, group) = (stuck[0], stuck[0].group);
+    let places = stuck.iter().map(|Backlog { partition, unread, .. }| {
+        let remark = if group.commits.contains_key(partition) {
+            ""
+        } else {
+            " (nothing committed)"
         };
-        by_owner.entry(owner).or_default().push(backlog);
-    }
-    Vec::from_iter(by_owner.iter().map(|(owner, stuck)| describe(cluster, owner, stuck)))
-}
-
-fn describe(cluster: &Cluster, owner: &str, stuck: &[&Backlog<'_>]) -> Finding {
-    let first = stuck[0];
-    let group = first.group;
-    let places = stuck
-        .iter()
-        .map(|backlog| format!("offset {} of {}", backlog.unread.start, backlog.partition));
+        format!("offset {} of {partition}{remark}", unread.start)
+    });
     let mut evidence = format!(
-        "It has stayed at {} for {}, with {} waiting.",
+        "It has not got past {} for {}, with {} waiting.",
         list(places, 3),
         duration(
             stuck
@@ -152,19 +126,19 @@ fn describe(cluster: &Cluster, owner: &str, stuck: &[&Backlog<'_>]) -> Finding {
     if progress.any(|progress| progress.unchanged_ms < first.patience_ms) {
         evidence += " Other partitions of the group advance.";
     }
-    let advice = if stuck.len() == 1 {
-        "It may be failing on this record. Fix the application, or stop it and skip the record with `ottla \
-         consumer-groups reset-offsets`. To print the record, run:"
-    } else {
-        "It may be blocked, or may have paused these partitions or stopped committing. Take a thread dump and restart \
-         it. To print the first waiting record, run:"
-    };
-    let (topic, index) = (subject("--topic", &first.partition.topic), first.partition.index);
-    let print = format!(
-        "consume {topic} --partition {index} --offset {} --max-messages 1",
-        first.unread.start
+    let advice = "Check its log and a thread dump: it may be failing on a record, be blocked, or have paused the \
+                  partition. To print the first waiting record, run:";
+    let (topic, index, offset) = (
+        subject("--topic", &first.partition.topic),
+        first.partition.index,
+        first.unread.start,
     );
-    let culprit = if owner.is_empty() { "a consumer" } else { owner };
+    let print = format!("consume {topic} --partition {index} --offset {offset} --max-messages 1");
+    let culprit = match owner {
+        Some(owner) => format!("client {} at {}", owner.client_id, owner.address),
+        None => list(consumers_of(group, clients), 3),
+    };
+    let culprit = if culprit.is_empty() { "a consumer" } else { &culprit };
     let finding = Finding::warning("stuck consumers", advice, cluster.command(&print));
     finding
         .affecting([format!("{culprit} in group {}", group.id())])
@@ -172,32 +146,44 @@ fn describe(cluster: &Cluster, owner: &str, stuck: &[&Backlog<'_>]) -> Finding {
 }
 
 /// Lag is no fault by itself: a group may be catching up, or run only now and then.
-fn lagging(cluster: &Cluster, backlogs: &[&Backlog<'_>], clients: &ClientList) -> Option<Finding> {
+fn lagging(cluster: &Cluster, backlogs: &[Backlog<'_>], clients: &ClientList) -> Option<Finding> {
     let worst = backlogs.iter().max_by_key(|backlog| backlog.age_ms)?;
     let (group, age_ms) = (worst.group, worst.age_ms?);
     let commit_age_ms = group.commit_age_ms()?;
-    if age_ms < 2 * worst.patience_ms || (!group.has_members() && commit_age_ms > RECENTLY_STOPPED_MS) {
+    if age_ms < worst.patience_ms || (!group.has_members() && commit_age_ms > RECENTLY_STOPPED_MS) {
         return None;
     }
-    let lag = count(backlogs.iter().map(|backlog| backlog.lag()).sum::<i64>(), "record");
+    let lag = count(backlogs.iter().map(Backlog::lag).sum::<i64>(), "record");
     let mut evidence = format!(
         "It is {lag} behind, and the oldest is {} old ({}).",
         duration(age_ms),
         worst.partition
     );
-    let consumers = consumers_of(group, clients);
-    let advice = if is_running(cluster, group) {
-        if !consumers.is_empty() {
-            evidence += &format!(" It is read by {}.", list(consumers, 3));
-        }
-        "If the lag keeps growing, the consumers are too slow. Add consumers, or speed them up. To watch it, run:"
-    } else {
+    let consumers = list(consumers_of(group, clients), 3);
+    let (verb, advice) = if !group.is_running(cluster) {
         evidence += &format!(
             " It has no consumers, and last committed {} ago.",
             duration(commit_age_ms)
         );
-        "If the group should be running, start its consumers. To see its offsets, run:"
+        (
+            "was",
+            "If the group should be running, start its consumers. To see its offsets, run:",
+        )
+    } else if group.is_rebalancing() {
+        (
+            "is",
+            "The group is rebalancing, and reads little meanwhile. To see its offsets, run:",
+        )
+    } else {
+        evidence += &trend(worst, age_ms, commit_age_ms);
+        (
+            "is",
+            "Unless this is a passing burst, add consumers or speed them up. To watch the lag, run:",
+        )
     };
+    if !consumers.is_empty() {
+        evidence += &format!(" It {verb} read by {consumers}.");
+    }
     let finding = Finding::new(Severity::Info, "lagging groups", advice).affecting([format!("group {}", group.id())]);
     Some(
         finding
@@ -206,48 +192,20 @@ fn lagging(cluster: &Cluster, backlogs: &[&Backlog<'_>], clients: &ClientList) -
     )
 }
 
-fn consumers_of(group: &Group, clients: &ClientList) -> Vec<String> {
-    clients.names(|client| client.groups.iter().any(|id| id == group.id()))
+/// Says why a running group is behind.
+fn trend(worst: &Backlog<'_>, age_ms: i64, commit_age_ms: i64) -> String {
+    let history = &worst.group.rebalances;
+    if commit_age_ms >= worst.patience_ms {
+        format!(" Its consumers have committed nothing for {}.", duration(commit_age_ms))
+    } else if history.is_empty() || membership(history, age_ms).0 >= age_ms {
+        " Its consumers were running all that time, but are slower than the producers.".to_owned()
+    } else {
+        " Its consumers are catching up with records from before they started.".to_owned()
+    }
 }
 
-/// Returns no members for a streams group, whose assignment consists of tasks.
-async fn members(cluster: &Cluster, group: &Group) -> Vec<Member> {
-    let member = |client_id: &str, host: &str, topics: Vec<(&str, &[i32])>| {
-        // A client has written the assignment of a classic group, so it may name any number of partitions.
-        let is_assigned = |partition: &&TopicPartition| {
-            topics
-                .iter()
-                .any(|(topic, indexes)| *topic == partition.topic && indexes.contains(&partition.index))
-        };
-        Member {
-            name: format!("client {client_id} at {}", host.trim_start_matches('/')),
-            assigned: group.commits.keys().filter(is_assigned).cloned().collect(),
-        }
-    };
-    let coordinator = coordinators(cluster, &[group]);
-    if group.listed.group_type.eq_ignore_ascii_case("consumer") {
-        let request = |_| ConsumerGroupDescribeRequest {
-            group_ids: vec![group.id().into()],
-            include_authorized_operations: false,
-        };
-        let answers = cluster.ask_each(&coordinator, request).await.into_iter();
-        let groups = answers.flat_map(|(_, answer)| answer.unwrap_or_default().groups);
-        return Vec::from_iter(groups.flat_map(|group| group.members).map(|described| {
-            let topics = described.assignment.topic_partitions.iter();
-            let topics = topics.map(|topic| (topic.topic_name.as_str(), &topic.partitions[..]));
-            member(&described.client_id, &described.client_host, topics.collect())
-        }));
-    }
-    let answers = cluster
-        .ask_each(&coordinator, |_| requests::describe_group(group.id()))
-        .await
-        .into_iter();
-    let groups = answers.flat_map(|(_, answer)| answer.unwrap_or_default().groups);
-    Vec::from_iter(groups.flat_map(|group| group.members).map(|described| {
-        let topics = classic_assignment(&described);
-        let topics = topics.iter().map(|topic| (topic.topic.as_str(), &topic.partitions[..]));
-        member(&described.client_id, &described.client_host, topics.collect())
-    }))
+fn consumers_of(group: &Group, clients: &ClientList) -> Vec<String> {
+    clients.names(|client| client.groups.iter().any(|id| id == group.id()))
 }
 
 #[cfg(test)]

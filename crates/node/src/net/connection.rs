@@ -220,12 +220,11 @@ impl Connection {
             // Clients may disconnect at any time, so this is not worth a warning.
             Err(CloseReason::Io(error)) => debug!(peer = %self.peer.address, "the connection ended: {error}"),
             Err(CloseReason::BadSize(size, max)) => {
-                let guess = if is_tls(size) {
-                    "; the client uses TLS, but this listener does not"
+                let reason = if is_tls(size) {
+                    "the client uses TLS, but this listener does not".to_owned()
                 } else {
-                    ""
+                    format!("a request of {size} bytes; the allowed size is 0 to {max}")
                 };
-                let reason = format!("a request of {size} bytes; the allowed size is 0 to {max}{guess}");
                 caused_by(
                     self.peer.address.ip(),
                     || warn!(peer = %self.peer.address, "closing: {reason}"),

@@ -58,6 +58,7 @@ impl Rebalance {
             members: i32::try_from(self.members).unwrap_or(i32::MAX),
             other_causes: i32::try_from(self.other_causes).unwrap_or(i32::MAX),
             causes: causes.collect(),
+            awaited: None,
         }
     }
 

@@ -20,7 +20,7 @@ use crate::group::records::Record;
 use crate::group::summary::GroupKind;
 use crate::group::{Event, Groups, Timer};
 use compact_str::CompactString;
-use ottla_messages::describe_groups_response::GroupRebalance;
+use ottla_messages::describe_groups_response::{AwaitedMember, GroupRebalance};
 use ottla_types::clock::Uptime;
 use std::collections::BTreeMap;
 
@@ -256,7 +256,16 @@ impl Groups {
     /// The last rebalances of a group, the oldest first. The last one may still be running.
     pub(in crate::group) fn describe_rebalances(&self, now: Uptime, id: &str) -> Vec<GroupRebalance> {
         let past = self.rebalances.past.of(id).map(|past| past.described(now, true));
-        let running = self.report(id).map(|report| report.rebalance.described(now, false));
+        let running = self.report(id).map(|report| {
+            let awaited = self.groups.get(id).and_then(Group::awaited_member);
+            GroupRebalance {
+                awaited: awaited.map(|member| AwaitedMember {
+                    client_id: member.client_id,
+                    client_host: member.host,
+                }),
+                ..report.rebalance.described(now, false)
+            }
+        });
         past.chain(running).collect()
     }
 
