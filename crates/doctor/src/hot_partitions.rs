@@ -154,8 +154,15 @@ fn describe(cluster: &Cluster, skew: &Skew<'_>, sample: &Sample, clients: &Clien
         }
     };
     let writers = clients.names(|client| client.written_topics.iter().any(|written| written == topic));
-    if !writers.is_empty() {
-        evidence += &format!(" The topic is written by {}.", list(writers, 3));
+    match &writers[..] {
+        [] => {}
+        [only] => evidence += &format!(" The topic is written by {only}."),
+        [busiest, others @ ..] => {
+            evidence += &format!(
+                " The topic's busiest writer is {busiest}, followed by {}.",
+                list(others, 2)
+            );
+        }
     }
     let command = cluster.command(&format!("get-offsets {}", subject("--topic", topic)));
     let finding = Finding::warning("hot partitions", advice, command);

@@ -41,7 +41,9 @@ pub fn check(cluster: &Cluster, clients: &ClientList) -> Vec<Finding> {
         evidence += &application.activity();
         let advice = "Create one producer or consumer for the life of the application, and close those that you no \
                       longer need. To list its clients, run:";
-        let command = cluster.command(&format!("clients {}", argument("--address", address)));
+        let shared = pattern.split('*').max_by_key(|part| part.len()).unwrap_or_default();
+        let (id, address) = (argument("--client-id", shared), argument("--address", address));
+        let command = cluster.command(&format!("clients {id} {address}"));
         let finding = Finding::warning(problem, advice, command).affecting(application.name(&pattern));
         Some(finding.with_evidence(evidence))
     });

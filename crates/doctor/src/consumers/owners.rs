@@ -8,6 +8,7 @@ use ottla_client::client::responses::classic_assignment;
 use ottla_messages::consumer_group_describe_request::ConsumerGroupDescribeRequest;
 use ottla_messages::describe_groups_request::DescribeGroupsRequest;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::Arc;
 
 /// A client writes the assignment of a classic group, so it can name any number of partitions.
@@ -94,6 +95,12 @@ impl Member {
             address: host.trim_start_matches('/').into(),
             member_id: member_id.into(),
         })
+    }
+}
+
+impl fmt::Display for Member {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "client {} at {}", self.client_id, self.address)
     }
 }
 

@@ -197,8 +197,9 @@ impl Pattern {
             ),
             Pattern::TimesOut => (
                 "rebalances by silent members",
-                "They crash, pause or lose their connection. Raise session.timeout.ms (with group.protocol=consumer, \
-                 the group's consumer.session.timeout.ms), and set group.instance.id.",
+                "They crash, pause or lose their connection. If they keep crashing, fix that first. If they only \
+                 pause, raise session.timeout.ms (with group.protocol=consumer, the group's \
+                 consumer.session.timeout.ms).",
             ),
             Pattern::TimesOutAsStaticMember => (
                 "rebalances by silent static members",

@@ -148,7 +148,7 @@ fn describe_loss(
         .map(|range| range.end - range.start)
         .fold(0, i64::saturating_add);
     let (records, places) = (count(records, "record"), list(places, 3));
-    let mut evidence = format!("{records} were deleted before the group read them: offsets {places}.");
+    let mut evidence = format!("At least {records} were deleted before the group read them: offsets {places}.");
     let limits = [RETENTION_MS, RETENTION_BYTES].into_iter().filter_map(|key| {
         let limit = configs?.number(key).filter(|limit| *limit >= 0)?;
         Some(format!("{key}={limit}"))
@@ -167,8 +167,9 @@ fn describe_loss(
         if !loss.clients.is_empty() {
             evidence += &format!(" They were requested by {}.", list(&loss.clients, 3));
         }
-        let advice =
-            "Raise the retention to cover the group's longest downtime and lag. To see the topic's configs, run:";
+        let advice = "Raise the retention to cover the group's longest downtime and lag, or speed up its consumers. With \
+             auto.offset.reset=latest, they have also skipped the records that were left. To see the topic's \
+             configs, run:";
         (advice, cluster.command(&format!("configs describe {topic}")))
     };
     let finding = Finding::warning("unread records deleted", advice, command);

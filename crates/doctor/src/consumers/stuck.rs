@@ -126,8 +126,8 @@ fn describe(cluster: &Cluster, owner: Option<&Member>, stuck: &[&Backlog<'_>], c
     if progress.any(|progress| progress.unchanged_ms < first.patience_ms) {
         evidence += " Other partitions of the group advance.";
     }
-    let advice = "Check its log and a thread dump: it may be failing on a record, be blocked, or have paused the \
-                  partition. To print the first waiting record, run:";
+    let advice = "Check its log and a thread dump: it may be failing or crashing on a record, be blocked, or have \
+                  paused the partition. To print the first waiting record, run:";
     let (topic, index, offset) = (
         subject("--topic", &first.partition.topic),
         first.partition.index,
@@ -135,7 +135,7 @@ fn describe(cluster: &Cluster, owner: Option<&Member>, stuck: &[&Backlog<'_>], c
     );
     let print = format!("consume {topic} --partition {index} --offset {offset} --max-messages 1");
     let culprit = match owner {
-        Some(owner) => format!("client {} at {}", owner.client_id, owner.address),
+        Some(owner) => owner.to_string(),
         None => list(consumers_of(group, clients), 3),
     };
     let culprit = if culprit.is_empty() { "a consumer" } else { &culprit };
@@ -153,36 +153,32 @@ fn lagging(cluster: &Cluster, backlogs: &[Backlog<'_>], clients: &ClientList) ->
     if age_ms < worst.patience_ms || (!group.has_members() && commit_age_ms > RECENTLY_STOPPED_MS) {
         return None;
     }
-    let lag = count(backlogs.iter().map(Backlog::lag).sum::<i64>(), "record");
+    let total_lag = backlogs.iter().map(Backlog::lag).sum::<i64>();
+    let lag = count(total_lag, "record");
     let mut evidence = format!(
         "It is {lag} behind, and the oldest is {} old ({}).",
         duration(age_ms),
         worst.partition
     );
-    let consumers = list(consumers_of(group, clients), 3);
-    let (verb, advice) = if !group.is_running(cluster) {
+    // If most of the lag is in one partition, the other members are not at fault.
+    let owner = group
+        .owner_of(worst.partition)
+        .filter(|_| worst.lag() > total_lag - total_lag / 10);
+    let consumers = owner.map_or_else(|| list(consumers_of(group, clients), 3), Member::to_string);
+    let advice = if !group.is_running(cluster) {
         evidence += &format!(
             " It has no consumers, and last committed {} ago.",
             duration(commit_age_ms)
         );
-        (
-            "was",
-            "If the group should be running, start its consumers. To see its offsets, run:",
-        )
+        "If the group should be running, start its consumers. To see its offsets, run:"
     } else if group.is_rebalancing() {
-        (
-            "is",
-            "The group is rebalancing, and reads little meanwhile. To see its offsets, run:",
-        )
+        "The group is rebalancing, and reads little meanwhile. To see its offsets, run:"
     } else {
         evidence += &trend(worst, age_ms, commit_age_ms);
-        (
-            "is",
-            "Unless this is a passing burst, add consumers or speed them up. To watch the lag, run:",
-        )
+        "Unless this is a passing burst, speed up the consumers, or add some. To watch the lag, run:"
     };
     if !consumers.is_empty() {
-        evidence += &format!(" It {verb} read by {consumers}.");
+        evidence += &format!(" The records are waiting for {consumers}.");
     }
     let finding = Finding::new(Severity::Info, "lagging groups", advice).affecting([format!("group {}", group.id())]);
     Some(

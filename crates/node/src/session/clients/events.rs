@@ -43,6 +43,9 @@ impl Events {
         }
         let position = self.0.iter().position(|(known, _)| is_repetition(known, &event));
         let earlier = position.map(|position| self.0.remove(position));
+        // A new quota is not to blame for what the previous one did.
+        let limit = |event: &ClientEvent| event.quota.as_ref().map(|quota| quota.limit);
+        let earlier = earlier.filter(|(earlier, _)| limit(earlier) == limit(&event));
         let mut times = Occurrences::with_one_more(earlier.as_ref().map(|(_, times)| *times), now);
         if let Some(quota) = &mut event.quota {
             // The client is silent while it is throttled, so the event lasts until that time is over.

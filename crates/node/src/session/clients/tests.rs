@@ -1,4 +1,5 @@
 use super::*;
+use ottla_messages::describe_cluster_response::ExceededQuota;
 use ottla_types::protocol::client_event::ClientEventKind::RequestFailed;
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -60,6 +61,28 @@ fn short_lived_clients_do_not_push_out_the_errors_of_others() {
     (0..30_000).for_each(|number| drop(connect(&clients, &number.to_string())));
     let (described, _) = clients.describe(None, Instant::now());
     assert!(described.len() < 30_000 && described[0].client_id == "failing");
+}
+
+#[test]
+fn throttle_time_is_counted_anew_when_the_quota_changes() {
+    let (clients, now) = (Clients::default(), Instant::now());
+    for (limit, expected_ms) in [(10.0, 500), (10.0, 1000), (100.0, 500)] {
+        let mut throttled = failure("");
+        throttled.quota = Some(ExceededQuota {
+            limit,
+            throttled_ms: 500,
+            ..ExceededQuota::default()
+        });
+        clients.note_event(name("a"), throttled, now);
+        let events = clients.describe(None, now).0.remove(0).events;
+        let times_ms = Vec::from_iter(
+            events
+                .iter()
+                .flat_map(|event| &event.quota)
+                .map(|quota| quota.throttled_ms),
+        );
+        assert_eq!(times_ms, [expected_ms]);
+    }
 }
 
 #[test]
