@@ -10,8 +10,6 @@ use ottla_client::client::settings::ClientSettings;
 use ottla_doctor::wording::{count, list};
 use ottla_doctor::{Finding, Report, Severity, Target, Thresholds};
 use std::ffi::OsString;
-use std::io;
-use std::io::IsTerminal;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -170,7 +168,9 @@ fn print_finding(finding: &Finding) {
     if finding.command.is_none() && finding.evidence.is_none() {
         return print_wrapped(&label, &format!("{problem}: {examples}. {advice}"));
     }
-    print_wrapped(&label, &format!("{problem} ({total}): {examples}"));
+    // The problem and its culprits stay on one line, so that `grep` shows them together.
+    let (indent, examples) = (INDENT.len(), printable(&examples));
+    print_line(format_args!("{label:indent$}{problem} ({total}): {examples}"));
     for paragraph in finding.evidence.iter().chain([advice]) {
         print_wrapped("", paragraph);
     }
@@ -198,12 +198,10 @@ fn first_affected(finding: &Finding) -> String {
     }
 }
 
-/// Wraps lines only for a terminal, so that `grep` finds whole sentences.
 fn print_wrapped(label: &str, text: &str) {
-    let width = if io::stdout().is_terminal() { WIDTH } else { usize::MAX };
     let mut line = format!("{label:indent$}", indent = INDENT.len());
     for word in printable(text).split(' ') {
-        if line.len() > INDENT.len() && line.chars().count() + word.chars().count() > width {
+        if line.len() > INDENT.len() && line.chars().count() + word.chars().count() > WIDTH {
             print_line(line.trim_end());
             line = INDENT.to_owned();
         }
