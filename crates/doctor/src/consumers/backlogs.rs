@@ -47,6 +47,11 @@ impl Backlog<'_> {
         self.unread.end - self.unread.start
     }
 
+    /// Returns true if the first unread record has waited for longer than the group may take.
+    pub fn is_late(&self) -> bool {
+        self.age_ms >= Some(self.patience_ms)
+    }
+
     /// Returns the unread share of the log.
     pub fn unread_percent(&self) -> i64 {
         self.lag().saturating_mul(100) / self.retained.max(1)
@@ -166,8 +171,7 @@ async fn add_ages(cluster: &Cluster, backlogs: &mut [Backlog<'_>]) -> Option<Cli
 /// Producers choose the timestamps, so a record may look old although it has just arrived. A consumer that keeps up
 /// commits it within a few seconds.
 async fn look_again(cluster: &Cluster, backlogs: &mut Vec<Backlog<'_>>) {
-    let is_suspect =
-        |backlog: &&Backlog<'_>| backlog.age_ms >= Some(backlog.patience_ms) && backlog.group.is_running(cluster);
+    let is_suspect = |backlog: &&Backlog<'_>| backlog.is_late() && backlog.group.is_running(cluster);
     let mut groups = Vec::from_iter(backlogs.iter().filter(is_suspect).map(|backlog| backlog.group));
     groups.dedup_by_key(|group| group.id());
     if groups.is_empty() {

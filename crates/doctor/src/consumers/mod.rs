@@ -143,7 +143,7 @@ pub async fn check(
     transactions: Option<&Transactions>,
 ) -> Vec<Finding> {
     let (backlogs, unmeasured) = backlogs::measure(cluster, consumers, transactions).await;
-    let mut findings = rebalances::check(cluster, &consumers.groups);
+    let mut findings = rebalances::check(cluster, &consumers.groups, &backlogs);
     for of_group in backlogs.chunk_by(|a, b| a.group.id() == b.group.id()) {
         findings.extend(stuck::check(cluster, of_group, clients));
     }

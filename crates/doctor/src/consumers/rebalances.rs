@@ -3,14 +3,18 @@
 //! Member ids change with each join, so a client is known by its instance id, or else by its client id and host.
 //! Several consumers may share these. So departures add up only along a chain, in which each member has joined after
 //! the one before it was gone. A rolling deployment makes chains of one.
+//!
+//! A member that leaves cleanly interrupts its group only for a moment, and autoscalers do that all day. Such restarts
+//! are a problem only if the group is behind, or if the members leave before they can have done much work.
 
 use crate::cluster::Cluster;
 use crate::consumers::Group;
-use crate::finding::Finding;
+use crate::consumers::backlogs::Backlog;
+use crate::finding::{Finding, Severity};
 use crate::wording::duration;
 use ottla_decisions::group::Reason;
 use ottla_messages::describe_groups_response::{GroupRebalance, RebalanceCause};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Older timeouts do not count. With the default `max.poll.interval.ms`, each takes five minutes.
 const TIMEOUT_WINDOW_MS: i64 = 30 * 60_000;
@@ -21,6 +25,8 @@ const MIN_DEPARTURES: usize = 3;
 /// A member counts as short-lived if it is removed within this many session timeouts of its join.
 const SHORT_LIFE_SESSIONS: i64 = 3;
 const MIN_SHORT_LIVES: usize = 2;
+/// A member that leaves sooner than this spends much of its life joining the group.
+const BRIEF_STAY_MS: i64 = 10_000;
 const MIN_SUBSCRIPTIONS: usize = 5;
 
 /// What a client keeps doing.
@@ -31,6 +37,8 @@ enum Pattern {
     /// A static member does not leave when it is too slow, so that looks like a crash.
     TimesOutAsStaticMember,
     Restarts,
+    /// Like `Restarts`, but the members stay for a while.
+    RestartsOccasionally,
     Resubscribes,
 }
 
@@ -42,6 +50,8 @@ struct ClientHistory<'a> {
     /// The length of the longest chain of departures.
     departures: usize,
     session_timeouts: usize,
+    /// How many members have left within `BRIEF_STAY_MS`.
+    brief_stays: usize,
     /// How many members went silent soon after they joined. In a crash loop they overlap, and so form no chain.
     short_lives: usize,
     /// The age of the rebalance that has last counted. Members that are killed together count once.
@@ -54,13 +64,20 @@ struct ClientHistory<'a> {
     session_timeout_ms: i32,
 }
 
-pub fn check(cluster: &Cluster, groups: &[Group]) -> Vec<Finding> {
+pub fn check(cluster: &Cluster, groups: &[Group], backlogs: &[Backlog<'_>]) -> Vec<Finding> {
+    let late = backlogs.iter().filter(|backlog| backlog.is_late());
+    let behind = BTreeSet::from_iter(late.map(|backlog| backlog.group.id()));
     let mut findings = BTreeMap::<Pattern, Finding>::new();
     for group in groups {
         for (pattern, culprit) in culprits(&group.rebalances) {
+            let (pattern, severity) = match pattern {
+                Pattern::RestartsOccasionally if behind.contains(group.id()) => (Pattern::Restarts, Severity::Warning),
+                Pattern::RestartsOccasionally => (pattern, Severity::Info),
+                _ => (pattern, Severity::Warning),
+            };
             let finding = findings.entry(pattern).or_insert_with(|| {
                 let (problem, advice) = pattern.explained();
-                Finding::warning(problem, advice, group.command(cluster, "describe", "--members"))
+                Finding::new(severity, problem, advice).with_command(group.command(cluster, "describe", "--members"))
             });
             finding.affected.push(format!("{culprit} in group {}", group.id()));
         }
@@ -133,13 +150,11 @@ impl<'a> ClientHistory<'a> {
             self.slow_polls += 1;
             self.poll_interval_ms = cause.timeout_ms;
         }
+        let arrival = self.arrivals.get(member);
+        let life_ms = arrival.map(|(_, joined_ms_ago)| joined_ms_ago - ended_ms_ago);
         if is(Reason::SessionTimeout) {
             self.session_timeouts += 1;
             self.session_timeout_ms = cause.timeout_ms;
-            let life_ms = self
-                .arrivals
-                .get(member)
-                .map(|(_, joined_ms_ago)| joined_ms_ago - ended_ms_ago);
             let is_short = life_ms.is_some_and(|life_ms| life_ms < SHORT_LIFE_SESSIONS * i64::from(cause.timeout_ms));
             if is_short && is_recent && self.last_short_life.replace(rebalance.age_ms) != Some(rebalance.age_ms) {
                 self.short_lives += 1;
@@ -147,7 +162,8 @@ impl<'a> ClientHistory<'a> {
         }
         // A job that is alone in its group disturbs no other member when it ends.
         if is(Reason::SessionTimeout) || (is(Reason::Left) && is_recent && rebalance.members > 0) {
-            let before = self.arrivals.get(member).map_or(0, |(departures, _)| *departures);
+            self.brief_stays += usize::from(life_ms.is_some_and(|life_ms| life_ms < BRIEF_STAY_MS));
+            let before = arrival.map_or(0, |(departures, _)| *departures);
             self.departures = self.departures.max(before + 1);
         }
         if is(Reason::SubscriptionChanged) && is_recent {
@@ -176,8 +192,10 @@ impl<'a> ClientHistory<'a> {
                 self.departures.max(self.short_lives),
                 Some(("session.timeout.ms", self.session_timeout_ms)),
             ))
-        } else if self.departures >= MIN_DEPARTURES {
+        } else if self.departures >= MIN_DEPARTURES && self.brief_stays * 2 > self.departures {
             Some((Pattern::Restarts, self.departures, None))
+        } else if self.departures >= MIN_DEPARTURES {
+            Some((Pattern::RestartsOccasionally, self.departures, None))
         } else {
             (subscriptions >= MIN_SUBSCRIPTIONS).then_some((Pattern::Resubscribes, subscriptions, None))
         }
@@ -206,7 +224,7 @@ impl Pattern {
                 "If they keep running, they take too long between polls: raise their max.poll.interval.ms, or lower \
                  max.poll.records. If they restart, raise their session timeout above the restart time.",
             ),
-            Pattern::Restarts => (
+            Pattern::Restarts | Pattern::RestartsOccasionally => (
                 "rebalances by restarting members",
                 "They leave and join again. Keep the consumer open, or set group.instance.id so that a restart needs \
                  no rebalance. If it keeps running, raise its max.poll.interval.ms.",
@@ -268,6 +286,17 @@ mod tests {
                 (rebalance.age_ms, rebalance.causes[0].timeout_ms) = (later * interval_ms, 45_000);
             }
             assert_eq!(culprits(&history).first().map(|(pattern, _)| *pattern), expected);
+        }
+    }
+
+    #[test]
+    fn members_that_work_for_a_while_before_they_leave_restart_only_occasionally() {
+        for (interval_ms, expected) in [(2_000, Pattern::Restarts), (30_000, Pattern::RestartsOccasionally)] {
+            let mut history = history("+a -a +b -b +c -c", 0, 1);
+            for (rebalance, later) in history.iter_mut().rev().zip(0..) {
+                rebalance.age_ms = later * interval_ms;
+            }
+            assert_eq!(culprits(&history)[0].0, expected);
         }
     }
 

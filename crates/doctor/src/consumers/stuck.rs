@@ -20,7 +20,7 @@ const RECENTLY_STOPPED_MS: i64 = 60 * 60_000;
 /// Checks the backlogs of one group.
 pub fn check(cluster: &Cluster, backlogs: &[Backlog<'_>], clients: &ClientList) -> Vec<Finding> {
     // A consumer that is far behind reads its partitions in turn, and may leave one alone for minutes.
-    let is_slow = |backlog: &Backlog<'_>| backlog.stalled_ms.is_none() && backlog.age_ms >= Some(backlog.patience_ms);
+    let is_slow = |backlog: &Backlog<'_>| backlog.stalled_ms.is_none() && backlog.is_late();
     let mut by_owner = BTreeMap::<Option<&Member>, Vec<&Backlog<'_>>>::new();
     if !backlogs.iter().any(is_slow) {
         for backlog in backlogs.iter().filter(|backlog| is_stuck(cluster, backlog, clients)) {
