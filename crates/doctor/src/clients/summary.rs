@@ -43,7 +43,7 @@ pub struct ClientSummary {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RecentError {
-    /// The name of Kafka's error code, or else the kind of event in the same style.
+    /// The name of the Kafka error code. Events without one get a similar name, such as `AUTHENTICATION_FAILED`.
     pub error: String,
     /// The request, what it was about, and why it failed.
     pub detail: String,

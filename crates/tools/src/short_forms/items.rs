@@ -137,7 +137,8 @@ fn unknown_option(name: &str, known: impl Iterator<Item = &'static OptionDeclara
     }
 }
 
-/// Returns the other ways to read the items: in each, one optional value is a word instead.
+/// Returns alternative readings of a command line. The word after an option with an optional value is ambiguous: it
+/// may be that value, or an action or subject. Each reading takes one such word for an action or subject.
 pub fn without_one_optional_value(items: &[Item]) -> impl Iterator<Item = Vec<Item>> {
     items.iter().enumerate().filter_map(|(index, item)| {
         let given = item.option()?;

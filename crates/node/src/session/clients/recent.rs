@@ -1,4 +1,4 @@
-//! A table of clients that is limited in bytes. It forgets the clients that were updated longest ago.
+//! A table of clients with a size limit in bytes. When it is full, it evicts the least recently updated clients.
 
 use crate::session::clients::ClientName;
 use compact_str::CompactString;
